@@ -1,4 +1,4 @@
-"""`doctor` and `why` on nodes that Cluster Autoscaler counts as unready."""
+"""`doctor` and `why` beside Cluster Autoscaler and Karpenter."""
 
 from __future__ import annotations
 
@@ -81,6 +81,53 @@ def test_gpu_label_is_wrong_where_the_autoscaler_runs(terminal: Terminal) -> Non
     terminal.objects["configmaps"] = [{"metadata": {"namespace": "kube-system", "name": "cluster-autoscaler-status"}}]
 
     assert findings(terminal, "Cluster Autoscaler", "node-a") == [Mentions("wrong:", "→ remove that label from the nodes")]
+
+
+@pytest.mark.usefixtures("spec")
+def test_plain_pods_get_a_note_where_dra_serves_them_and_the_autoscaler_runs(terminal: Terminal) -> None:
+    status = [{"metadata": {"namespace": "kube-system", "name": "cluster-autoscaler-status"}}]
+    terminal.objects["configmaps"] = status
+    assert findings(terminal, "reserves no GPU") == []
+    terminal.objects["deviceclasses"] = [
+        {"metadata": {"name": "gpu-manager"}, "spec": {"extendedResourceName": "nvidia.com/gpu"}}
+    ]
+
+    assert findings(terminal, "reserves no GPU") == [Mentions("note: Cluster Autoscaler", "safe-to-evict")]
+
+    status.clear()
+    assert findings(terminal, "reserves no GPU") == []
+
+
+@pytest.mark.usefixtures("spec")
+def test_nodeclaims_that_wait_for_a_gpu_resource_on_our_nodes_are_named(terminal: Terminal) -> None:
+    def claim(name: str, on: str, reason: str, resource: str = "nvidia.com/gpu") -> Object:
+        condition = {
+            "type": "Initialized",
+            "reason": reason,
+            "message": f'Resource "{resource}" was requested but not registered',
+        }
+        return {"metadata": {"name": name}, "status": {"nodeName": on, "conditions": [condition]}}
+
+    terminal.objects["nodes"] = [node(name, labels={"karpenter.sh/nodepool": "gpus"}) for name in ("node-a", "not-ours")]
+    claims = [
+        claim("stuck", "node-a", "ResourceNotRegistered"),
+        claim("starting", "node-a", "StartupTaintsExist"),
+        claim("network", "node-a", "ResourceNotRegistered", "vpc.amazonaws.com/efa"),
+        claim("of-a-device-plugin", "not-ours", "ResourceNotRegistered"),
+        {"metadata": {"name": "launching"}},
+    ]
+    terminal.answers["/apis/karpenter.sh/v1/nodeclaims"] = {"items": claims}
+
+    assert findings(terminal, "NodeClaims") == [Mentions("wrong:", "are empty: stuck →", "components.karpenter=true")]
+
+
+@pytest.mark.usefixtures("spec")
+def test_placeholder_is_no_pod_that_nothing_serves(terminal: Terminal) -> None:
+    for scheduler in ("default-scheduler", "vgpu-placeholder"):
+        spec = {"schedulerName": scheduler, "containers": [{"name": "main", "resources": {"limits": {"nvidia.com/gpu": "1"}}}]}
+        terminal.objects["pods"].append({**PENDING, "metadata": {**PENDING["metadata"], "name": scheduler}, "spec": spec})
+
+    assert findings(terminal, "nothing serves") == [Mentions("stay Pending: default/default-scheduler →")]
 
 
 @pytest.mark.usefixtures("spec")

@@ -12,6 +12,7 @@ from vgpu_kube.documents import Document
 from vgpu_kube.fields import claim_names
 from vgpu_kube.pods import short_form
 from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
+from vgpu_kube.pods.placeholders import is_placeholder
 from vgpu_kube.requests.asked import Kind
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.features.why.pending import evaluate_pending, explain_unallocated, placed_meanwhile
@@ -67,7 +68,7 @@ def explain_pending(  # noqa: PLR0913
     entries: list[Document] = []
     for pod in sorted(pods, key=_age):
         own = [claims[name] for name in _claim_names(pod) if name in claims]
-        if _requests_gpu(pod, own, classes):
+        if _requests_gpu(pod, own, classes) and not is_placeholder(pod):
             if pod["spec"].get("nodeName"):
                 reasons = explain_unallocated(pod, own) or explain_scheduled(pod, own, warnings[_name(pod)])
             else:

@@ -1,12 +1,13 @@
-"""Checks for what makes Cluster Autoscaler count a GPU node as unready: the provider's GPU label, or the startup taint. Pure.
+"""Checks for what misleads an autoscaler: the provider's GPU label, the startup taint, and nvidia.com/gpu through DRA. Pure.
 
 Source: Cluster Autoscaler 1.36.1, processors/customresources/gpu_processor.go, utils/gpu/gpu.go and each provider's GPULabel.
+Its release 1.37.0, simulator/clustersnapshot/predicate. Karpenter 1.14.1, nodeclaim/lifecycle/initialization.go.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 
 from vgpu_kube import fields
@@ -16,6 +17,7 @@ from vgpu_kubectl.features.doctor.finding import Finding, join_names, note, wron
 from vgpu_kubectl.features.doctor.policy.node_checks import services_by_node
 from vgpu_kubectl.model.events import last_seen, written_at
 from vgpu_kubectl.model.installed.workloads import REINSTALL, Installation, services_of
+from vgpu_kubectl.model.objects.conditions import find_condition
 from vgpu_state.driver import STARTUP_TAINT
 
 TAINT_KEPT_REASON = "VgpuStartupTaintKept"
@@ -61,6 +63,35 @@ def check_labels(nodes: Iterable[Document], *, has_autoscaler: bool) -> Iterator
         )
         advice = f"{remedy} the nodes and their node pool: {_PAGE}#the-gpu-label"
         yield wrong(message, advice) if has_autoscaler else note(message, f"if you use Cluster Autoscaler, {advice}")
+
+
+def check_plain_pods(classes: Iterable[Document]) -> Iterator[Finding]:
+    """Reports that DRA serves nvidia.com/gpu, in a cluster with Cluster Autoscaler."""
+    if any(fields.mapping(device_class, "spec").get("extendedResourceName") == "nvidia.com/gpu" for device_class in classes):
+        yield note(
+            "Cluster Autoscaler reserves no GPU for a pod that gets nvidia.com/gpu through DRA, so it can evict such pods "
+            "although they fit nowhere else",
+            f'annotate them with cluster-autoscaler.kubernetes.io/safe-to-evict: "false": {_PAGE}#plain-pods',
+        )
+
+
+def is_uninitialized(node: Document) -> bool:
+    """Returns whether Karpenter has launched the node, and still waits for it."""
+    return "karpenter.sh/nodepool" in fields.labels(node) and "karpenter.sh/initialized" not in fields.labels(node)
+
+
+def check_node_claims(claims: Iterable[Document], nodes: Collection[str]) -> Iterator[Finding]:
+    """Reports the NodeClaims that wait for a GPU resource. `nodes` have no device-plugin, so it never comes."""
+    ours = (claim for claim in claims if fields.status(claim).get("nodeName") in nodes)
+    waits = ((claim["metadata"]["name"], find_condition(claim, "Initialized")) for claim in ours)
+    stuck = [name for name, wait in waits if wait.get("reason") == "ResourceNotRegistered" and "nvidia.com/" in wait["message"]]
+    if stuck:
+        yield wrong(
+            "these NodeClaims wait for a GPU resource that DRA does not advertise, so Karpenter does not remove their nodes "
+            f"when they are empty: {join_names(sorted(stuck))}",
+            "add components/karpenter (Helm: components.karpenter=true), and the driver's node labels to the NodePool; then "
+            f"delete these NodeClaims, which drains their nodes: {_PAGE}#karpenter",
+        )
 
 
 def removes_taint(installation: Installation) -> bool:

@@ -11,6 +11,7 @@ from vgpu_kube.device_config import NVIDIA_CLASSES
 from vgpu_kube.documents import Document
 from vgpu_kube.pods import short_form
 from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
+from vgpu_kube.pods.placeholders import is_placeholder
 from vgpu_kube.scheduling.capacity import read_amounts
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.features.advice import unconverted
@@ -50,7 +51,8 @@ class PendingRequests:
     def note_pods(self, pods: Iterable[Document]) -> Iterator[Document]:
         """Records each pod, and yields it for the next reader."""
         for pod in pods:
-            if not pod["spec"].get("nodeName") and fields.phase(pod) == "Pending" and "deletionTimestamp" not in pod["metadata"]:
+            is_pending = not pod["spec"].get("nodeName") and fields.phase(pod) == "Pending"
+            if is_pending and "deletionTimestamp" not in pod["metadata"] and not is_placeholder(pod):
                 for resource in _required_resources(pod):
                     self.pods[resource].append(full_name(pod))
                     self.created[full_name(pod)] = pod["metadata"].get("creationTimestamp", "")
