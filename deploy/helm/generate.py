@@ -42,6 +42,7 @@ _TEMPLATES = {
     "admission-policies": _Template(
         "base", ("admission", "device-plugin-events", "requests", "claims", "extensions", "uninstall"), _BASE_LABELS
     ),
+    "autoscaling": _Template("components/autoscaling", ("rbac", "attempts")),
     "karpenter": _Template("components/karpenter", ("admission",), _NODE_SELECTOR),
     "mps-uninstall-warning": _Template("components/mps", ("uninstall",)),
     "node-hints": _Template("components/node-hints", ("rbac",)),

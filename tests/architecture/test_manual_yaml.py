@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+import vgpu_controller.config
 from vgpu_device.settings.parse import parse_settings
 from vgpu_dra.config import parse_config
 from vgpu_dra.pools.policy import parse_configuration
@@ -63,6 +64,17 @@ def test_a_kustomization_builds(place: str, tmp_path: Path) -> None:
 
     assert done.returncode == 0, done.stderr
     assert "DaemonSet/vgpu-manager" in parse_objects(done.stdout)
+
+
+def test_the_autoscaling_example_configures_the_controller() -> None:
+    ((values,),) = [block for place, block in VALUES.items() if place.startswith("docs/operate/autoscaling.md")]
+
+    objects = template(values)
+
+    (container,) = objects["Deployment/vgpu-controller"]["spec"]["template"]["spec"]["containers"]
+    config = vgpu_controller.config.parse_config([], {entry["name"]: entry.get("value", "") for entry in container["env"]})
+    assert (config.has_placeholders, config.autoscaled_gpu_bytes) == (True, 85899345920)
+    assert "MutatingAdmissionPolicy/vgpu-manager-nodeclaims" in objects
 
 
 def test_the_plugins_accept_the_configurations_of_node_pools() -> None:

@@ -76,6 +76,7 @@ components:
   without-nri: false
   without-nvidia-runtime: false
   # Scheduling
+  autoscaling: false  # needs karpenter
   karpenter: null  # null means enabled with platform and extended-resource
   node-hints: false  # needs packing
   packing: null  # null means enabled with platform
@@ -177,6 +178,9 @@ librarySet:
 # Your settings of HAMi or vgpu-manager, such as {resourceCountName: nvidia.com/vgpu}. See docs/migrate/legacy-names.md.
 oldNamesSettings: {}
 # See docs/operate/placement.md.
+autoscaling:
+  # The memory of the largest GPU that the autoscaler can add, such as 80Gi. See docs/operate/autoscaling.md.
+  gpuMemory: ""
 packing:
   # The same as components.packing.
   enabled: null

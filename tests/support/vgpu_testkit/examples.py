@@ -25,6 +25,7 @@ class Kind(Enum):
     KUSTOMIZATION = auto()
     SITE_SETTINGS = auto()
     SCHEDULER_SETTINGS = auto()
+    NODE_POOL = auto()
     MANIFESTS = auto()
     OTHER_CHART = auto()
     UNKNOWN = auto()
@@ -60,6 +61,7 @@ def _classify(documents: list[Object]) -> tuple[Kind, list[Object]]:
         return Kind.UNKNOWN, documents
     if "apiVersion" in first:
         files = {"SiteSettings": Kind.SITE_SETTINGS, "KubeSchedulerConfiguration": Kind.SCHEDULER_SETTINGS}
+        files["NodePool"] = Kind.NODE_POOL
         return files.get(first.get("kind"), Kind.MANIFESTS), documents
     if first.keys() <= _KUSTOMIZATION and not any(isinstance(value, dict) for value in first.values()):
         return Kind.KUSTOMIZATION, documents

@@ -18,6 +18,7 @@
 - {name: node-hints, dra: true, requires: [packing]}
 - {name: startup-taint, dra: true}
 - {name: karpenter, dra: true}
+- {name: autoscaling, values: autoscaling, dra: true, requires: [karpenter]}
 - {name: eager-claims, dra: true}
 - {name: without-nri, dra: true}
 - {name: cgroup-mode, dra: true}

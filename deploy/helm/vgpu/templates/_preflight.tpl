@@ -60,6 +60,7 @@ are warnings.
   {{- if include "vgpu.has" (list $ "extended-resource") }}
     {{- include "vgpu.preflight.hami" $found }}
   {{- end }}
+  {{- include "vgpu.preflight.autoscaler" (list $ $selected $found) }}
 {{- end }}
 
 {{/* (pod, node): the labels of the pod's nodeSelector that the node lacks, each as " KEY=VALUE". */}}

@@ -26,6 +26,12 @@ subjects:
 
 {{/* The variables of the enabled jobs, as entries of `env`. The controller is installed if there are any. */}}
 {{- define "vgpu.controller.jobs" }}
+  {{- if include "vgpu.has" (list . "autoscaling") }}
+            - {name: VGPU_PLACEHOLDERS, value: "true"}
+    {{- with (.Values.autoscaling).gpuMemory }}
+            - {name: VGPU_AUTOSCALED_GPU_MEMORY, value: {{ quote . }}}
+    {{- end }}
+  {{- end }}
 {{- end }}
 
 {{- define "vgpu.controller.metadata" }}

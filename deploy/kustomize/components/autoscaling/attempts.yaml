@@ -1,0 +1,6 @@
+# The controller stores here which waiting pods have had a new node in vain.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: vgpu-placeholders
+  namespace: vgpu-manager
