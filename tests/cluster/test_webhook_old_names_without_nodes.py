@@ -90,7 +90,7 @@ def test_gpus_of_one_numa_node_are_preferred_and_others_do(cluster: Cluster) -> 
 
 
 @pytest.mark.usefixtures("four_gpus")
-def test_command_of_why_recreates_a_pod_that_is_older_than_the_webhook(cluster: Cluster) -> None:
+def test_command_of_why_recreates_a_pod_that_is_older_than_the_webhook(cluster: Cluster, tmp_path: Path) -> None:
     document = _pod("early")
     document["spec"]["containers"][0]["resources"] = {"limits": {"manager.nvidia.com/memory": "8Gi"}}
     cluster.api.create(PODS, document)
@@ -99,7 +99,7 @@ def test_command_of_why_recreates_a_pod_that_is_older_than_the_webhook(cluster: 
     with webhook(cluster):
         reason = json.loads(kubectl_vgpu(cluster, "why", "early", "-o", "json"))["reasons"][0]
         environment = {"PATH": str(cluster.kubectl.parent), "KUBECONFIG": str(cluster.admin_kubeconfig)}
-        subprocess.run(["/bin/sh", "-c", reason.split("`")[1]], env=environment, check=True)
+        subprocess.run(["/bin/sh", "-c", reason.split("`")[1]], env=environment, cwd=tmp_path, check=True)
 
         assert "the pod is older than the webhook" in reason
         cluster.api.wait_for(f"{PODS}/early", lambda pod: "nodeName" in pod["spec"] and "resourceClaims" in pod["spec"])
