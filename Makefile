@@ -13,7 +13,7 @@ SYFT := build/syft
 REQUIRE := @sh tests/check_requirements.sh
 
 .DEFAULT_GOAL := help
-.PHONY: help has-compiler has-git venv native demo demo-native test test-faults test-simulator test-privileged test-restricted test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
+.PHONY: help has-compiler has-git venv native demo demo-native test test-faults test-simulator test-privileged test-restricted test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue karpenter test-autoscalers placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
 
 ##@ Try it
 
@@ -40,7 +40,7 @@ FAULT_TESTS := tests/system/faults tests/statemachine
 SIMULATOR_TESTS := $(addprefix tests/unit/,native kubelet runtime simulator demo placement)
 test: has-compiler has-git $(READY) native  ## the tests that need no root, user namespaces or containerd, except those of test-faults and test-simulator
 	$(LOCAL_TESTS) $(addprefix --ignore ,$(FAULT_TESTS) $(SIMULATOR_TESTS)) \
-	  $(addprefix --ignore tests/,browser cluster containerd images kueue nvidia prometheus schedulers vm)
+	  $(addprefix --ignore tests/,autoscalers browser cluster containerd images kueue nvidia prometheus schedulers vm)
 
 playground: packages cluster $(READY) native containerd image-archives  ## a real Kubernetes with simulated GPUs, until Ctrl-C (root, Debian 12, Go; NODES=3 for more nodes)
 	PYTHONPATH=playground $(BIN)/python -m vgpu_playground $(NODES)
@@ -189,6 +189,9 @@ test-cluster: $(READY) native image-archives crio  ## the tests on a real cluste
 test-kueue: $(READY) native kueue  ## the Kueue and Ray recipes with the real Kueue and KubeRay on a cluster (root, after `make containerd nvidia cluster`)
 	$(BIN)/python -m pytest -m kueue tests/kueue
 
+test-autoscalers: $(READY) karpenter  ## the manual's NodePool with the real Karpenter on a cluster (root, after `make containerd cluster`)
+	$(BIN)/python -m pytest -m autoscalers tests/autoscalers
+
 # A guest uses one core, so they run side by side. Each prints its output when it has finished.
 test-vm: $(READY) native containerd crio vm  ## shares on cgroup v2 with systemd in QEMU: with AppArmor, and with SELinux enforcing (root)
 	$(MAKE) --no-print-directory --jobs --output-sync guest-crun guest-runc guest-selinux </dev/null
@@ -238,6 +241,9 @@ cluster:  ## a Kubernetes release with etcd and CNI plugins into a cache folder,
 
 kueue:  ## Kueue and KubeRay into a cache folder, from their Go modules (needs Go)
 	bash tests/kueue/build.sh
+
+karpenter:  ## Karpenter with its KWOK provider into a cache folder, from its Go module (needs Go)
+	bash tests/autoscalers/build.sh
 
 vm:  ## a Debian 13 guest with systemd, AppArmor, SELinux, runc and crun into a cache folder (root, Debian 12)
 	bash tests/vm/install.sh

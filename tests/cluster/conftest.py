@@ -55,7 +55,7 @@ _GROUPS = {
     "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods "
     "nvidia_claims dynamic_mig kubectl_mig sharing",
     "processes": "manual_examples assignment_modes rolling vgpu_kills playground rollback upgrade token webhook_budgets "
-    "pool_modes restore startup_taint write_policies",
+    "pool_modes restore startup_taint placeholders write_policies",
 }
 _GROUP_OF = {f"test_{module}": group for group, modules in _GROUPS.items() for module in modules.split()}
 
