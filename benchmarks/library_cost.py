@@ -40,7 +40,7 @@ _SHARE = Slot(
 )
 _KINDS = {
     "No library": None,
-    "Memory only": _SHARE,
+    "Without `cores`": _SHARE,
     "`cores: 30`": replace(_SHARE, cores_percent=30, ceiling_percent=30),
     "`balance`, 10 cores": replace(_SHARE, cores_percent=10),
 }
