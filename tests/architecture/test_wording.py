@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import ast
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
+
+from vgpu_state.renamed.table import RENAMES
 
 ROOT = Path(__file__).parents[2]
 
@@ -18,9 +20,19 @@ REJECTED = re.compile(
 )
 _CODE = re.compile(r"`[^`]*`|\"[^\"\n]*\"|\S*[/_]\S*")  # names, quoted text and paths keep their spelling
 _COMMENT = re.compile(r"(?:^|  )# (.*)")
+# A name in backticks, an entry of `Raises:`, or a word that is spelled like a name.
+_NAME = re.compile(r"(?<=`)\w+(?=`)|(?<=\n {8})\w+(?=:)|(?<=\n {12})\w+(?=:)|\b\w*(?:_|[a-z][A-Z])\w*")
+# A function, a class, a variable, or an annotated parameter or field.
+_DEFINITION = re.compile(r"(?m)(?:def |class |^ *+(?=\w++(?::.*)? = )|[ (](?=[a-z_]++: ))(\w+)")
 
 
-def findings(source: str) -> Iterator[tuple[int, str]]:
+def former_names(sources: Collection[str]) -> set[str]:
+    """Returns the released names that exist only in the table of renames."""
+    released = {entry.partition("=")[0].rpartition(".")[2] for entries in RENAMES.values() for entry in entries.split()}
+    return released.difference(*map(_DEFINITION.findall, sources))
+
+
+def findings(source: str, former: Collection[str] = ()) -> Iterator[tuple[int, str]]:
     """Yields the line and the text of each violation."""
     texts = [(number, match[1]) for number, line in enumerate(source.splitlines(), 1) if (match := _COMMENT.search(line))]
     for node in ast.walk(ast.parse(source)):
@@ -35,6 +47,7 @@ def findings(source: str) -> Iterator[tuple[int, str]]:
                 yield node.lineno, "a docstring that starts with a name"
     for number, text in texts:
         yield from ((number, word) for word in REJECTED.findall(" ".join(_CODE.sub("", text).split())))
+        yield from ((number, f"the former name {name}") for name in _NAME.findall(text) if name in former)
 
 
 def test_the_product_uses_standard_terms() -> None:
@@ -42,10 +55,28 @@ def test_the_product_uses_standard_terms() -> None:
         path for top in ("services", "shared", "tools") for path in ROOT.glob(f"{top}/*/src/**/*.py") if "_gen" not in path.parts
     ]
 
-    violations = [f"{path.relative_to(ROOT)}:{line}: {text}" for path in paths for line, text in findings(path.read_text())]
+    sources = {path.relative_to(ROOT): path.read_text() for path in paths}
+    former = former_names(sources.values())
+
+    violations = [f"{path}:{line}: {text}" for path, source in sources.items() for line, text in findings(source, former)]
 
     assert ROOT / "services/dra-plugin/src/vgpu_dra/app.py" in paths
     assert violations == []
+
+
+def test_former_name_is_found_unless_it_is_an_ordinary_word_or_still_defined() -> None:
+    source = '''def fetch():
+    """Answer the `Holder` of a ClassicNode, or the `Source`. Retries after ApiUnavailable.
+
+    Raises:
+        Spending: it may not.
+    """
+class Source: ...
+'''
+
+    assert list(findings(source, former_names([source]))) == [
+        (2, f"the former name {name}") for name in ("Holder", "ClassicNode", "Spending")
+    ]
 
 
 def test_each_kind_of_violation_is_found_but_names_and_standard_terms_are_not() -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from vgpu_kube.documents import Document
-from vgpu_kubectl.features.doctor.policy.node_checks import LABEL
 from vgpu_kubectl.features.installation.reading import on_node
 from vgpu_kubectl.features.selftest.policy import kinds
 from vgpu_kubectl.features.selftest.policy.check import Check, failed
@@ -13,7 +12,7 @@ from vgpu_kubectl.features.selftest.policy.pod_check import DOCTOR
 from vgpu_kubectl.model import services
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.installed.location import find_installation
-from vgpu_kubectl.model.installed.workloads import is_ours, services_of
+from vgpu_kubectl.model.installed.workloads import LABEL, is_ours, services_of
 from vgpu_kubectl.transport.api import Api
 
 
