@@ -88,7 +88,7 @@ def test_terminating_holder_is_preferred() -> None:
 @pytest.mark.parametrize(
     ("spec", "more"),
     [
-        ({"priority": 9}, [Mentions("no preemption", "KEP-5690", "docs/operate/queues.md")]),
+        ({"priority": 9}, [Mentions("no preemption", "components.preemption=true")]),
         ({"priority": 5}, []),
         ({"priority": 9, "preemptionPolicy": "Never"}, []),
     ],

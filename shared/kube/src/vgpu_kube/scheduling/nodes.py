@@ -9,10 +9,12 @@ from collections.abc import Iterable, Sequence
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
+from vgpu_kube.scheduling import holds
 from vgpu_state.driver import STARTUP_TAINT
 
 _BLOCKING_EFFECTS = ("NoSchedule", "NoExecute")
 STARTING = "it still has the startup taint"
+_HELD = "it is held for a pod that preempts others there"
 
 
 def obstacle(pod: Document, node: Document) -> str | None:
@@ -25,13 +27,14 @@ def obstacle(pod: Document, node: Document) -> str | None:
         if labels.get(name) != value:
             return f"it lacks the label {name}={value} of the pod's nodeSelector"
     blocking = untolerated(spec.get("taints") or (), tolerations)
-    if taints := [taint for taint in blocking if taint["key"] != STARTUP_TAINT]:
+    if taints := [taint for taint in blocking if taint["key"] not in (STARTUP_TAINT, holds.KEY)]:
         value = f"={taints[0]['value']}" if taints[0].get("value") else ""
         return f"the pod does not tolerate its taint {taints[0]['key']}{value}"
     affinity = fields.mapping(pod, "spec", "affinity", "nodeAffinity")
     if not selects_node(affinity.get("requiredDuringSchedulingIgnoredDuringExecution"), node):
         return "the pod's node affinity excludes it"
-    return STARTING if blocking else None  # last, because it is the only obstacle that clears by itself
+    # These come last, because they clear by themselves.
+    return next((STARTING if taint["key"] == STARTUP_TAINT else _HELD for taint in blocking), None)
 
 
 def untolerated(taints: Iterable[Document], tolerations: Sequence[Document]) -> list[Document]:

@@ -45,7 +45,10 @@ def explain_scheduling(spec: Document) -> Iterator[str]:
         yield f"schedulerName {scheduler} is kept; the pod starts only if that scheduler supports DRA with consumable capacity"
     # A pod template has no priority yet, only the name of its class.
     if spec.get("priorityClassName") and spec.get("priority", 1) > 0 and spec.get("preemptionPolicy") != "Never":
-        yield f"priorityClassName {spec['priorityClassName']} frees no GPU: Kubernetes does not preempt pods that have GPU shares"
+        yield (
+            f"priorityClassName {spec['priorityClassName']} frees a GPU only with components/preemption: Kubernetes does not "
+            "preempt pods that have GPU shares"
+        )
     for label in sorted(filter(_VERSION_LABEL.fullmatch, required_labels(spec))):
         yield f"the node label {label} is no longer maintained; select driverVersion or cudaDriverVersion in a claim"
 

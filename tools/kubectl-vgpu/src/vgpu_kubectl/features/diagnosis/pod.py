@@ -6,16 +6,19 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
+from functools import partial
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
 from vgpu_kube.fields import claim_names
+from vgpu_kube.scheduling import holds
 from vgpu_kubectl.features.diagnosis.limits import find_view
 from vgpu_kubectl.features.diagnosis.node import NodeFaults
 from vgpu_kubectl.features.diagnosis.obstacles import explain_limits, explain_missing_devices
 from vgpu_kubectl.features.diagnosis.out_of_memory import explain_out_of_memory
 from vgpu_kubectl.features.installation import driver
+from vgpu_kubectl.features.why import preemption
 from vgpu_kubectl.features.why.bound import termination
 from vgpu_kubectl.features.why.pending import Verdict, evaluate_pending, explain_missing_claim, explain_unallocated
 from vgpu_kubectl.features.why.reading import find_snapshot
@@ -60,7 +63,7 @@ def diagnose_pod(api: Api, pod: Document) -> Diagnosis:
     claims, missing = _read_claims(pod, api)
     verdict = None
     if "deletionTimestamp" in pod["metadata"]:
-        reasons = _terminating(pod, claims, api)
+        reasons = [*preemption.explain_victim(pod), *_terminating(pod, claims, api)]
     elif fields.has_terminated(pod):
         reasons = [f"it is not pending: it has terminated ({phase})", *(_rejected_starts(pod, api) if phase == "Failed" else ())]
         reasons = [*explain_out_of_memory(api, pod), *reasons]
@@ -128,13 +131,17 @@ def _events_with_claims(pod: Document, claims: Sequence[Document], api: Api) -> 
 
 def _not_scheduled(pod: Document, claims: Sequence[Document], missing: Sequence[str], api: Api) -> tuple[Verdict, list[str]]:
     """Explains a pod without a node. An obstacle replaces the reasons about room, because their remedies would not help."""
-    warnings = scheduling_warnings(pod, _events_of(pod["metadata"]["name"], api))
+    events = list(_events_of(pod["metadata"]["name"], api))
+    warnings = scheduling_warnings(pod, (event for event in events if event.get("reason") not in preemption.REASONS))
     snapshot, view = find_snapshot(api), find_view(api, pod)
     verdict = evaluate_pending(pod, claims, snapshot, view)
     obstacles = explain_missing_devices(api, pod, claims, snapshot)
     if obstacles := obstacles or explain_limits(api, pod, claims, warnings=warnings, snapshot=snapshot, view=view):
         return replace(verdict, fits_without=()), [*missing, *obstacles]
-    reasons = [*without_permission_remark([*missing, *verdict.reasons]), *explain_known_messages(warnings), *map(quote, warnings)]
+    victims = partial(api.list_mine, "events", fieldSelector=f"reason={holds.REASON_PREEMPTED}")
+    reasons = [*missing, *preemption.explain_hidden_hold(pod, snapshot, victims, api.now()), *verdict.reasons]
+    reasons = without_permission_remark(preemption.with_preemption(reasons, pod, events, snapshot))
+    reasons += [*explain_known_messages(warnings), *map(quote, warnings)]
     return verdict, reasons or ["nothing is known to block it; if it stays Pending, check that kube-scheduler is running"]
 
 

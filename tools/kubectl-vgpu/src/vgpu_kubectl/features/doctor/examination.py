@@ -25,6 +25,7 @@ from vgpu_kubectl.features.doctor.policy.lost_claims import LostClaimFinder
 from vgpu_kubectl.features.doctor.policy.queue_checks import QueueLoad
 from vgpu_kubectl.features.doctor.policy.request_checks import PendingRequests
 from vgpu_kubectl.features.doctor.policy.restore_checks import OrphanFinder
+from vgpu_kubectl.features.doctor.preemption import check_holds
 from vgpu_kubectl.features.doctor.webhook import examine_webhook
 from vgpu_kubectl.features.installation.reading import ADMISSION, RBAC, find, items, list_pods
 from vgpu_kubectl.features.why.snapshot import full_name
@@ -91,6 +92,9 @@ def examine_nodes(api: Api, only: str = "", installation: Installation | None = 
             with suppress(Forbidden):  # the check of the GPUs reports the missing permission
                 obstacles = {node: report.mig_obstacle for node, report in reports.items() if report.mig_obstacle}
                 yield from nodes.examine_dynamic_mig(api, installation, only, obstacles)
+    with suppress(Forbidden, NotFound):  # a hold can outlast the installation
+        candidates = [api.get(f"/api/v1/nodes/{only}")] if only else api.list_all("nodes")
+        yield from check_holds(candidates, now=api.now(), is_installed=installation is None or installation.daemon_sets != ())
     solved = {node: report.solved for node, report in reports.items()}
     yield from _if_allowed("Events of nodes", lambda: nodes.examine_current_events(api, only, installation, solved))
 

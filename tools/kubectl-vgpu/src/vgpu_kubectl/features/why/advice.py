@@ -11,6 +11,7 @@ from itertools import chain, islice
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling.victims import spare
 from vgpu_kubectl.features.why.placement import NO_HOLDERS, Names, Placement, allocations_on
+from vgpu_kubectl.features.why.preemption import NEEDS_COMPONENT
 from vgpu_kubectl.features.why.shares import listed, shown_place
 from vgpu_kubectl.features.why.snapshot import Node, Pod, precedes
 from vgpu_kubectl.features.why.tenant.rollouts import explain_rollout
@@ -56,10 +57,7 @@ def explain_priority(placement: Placement, pod: Document) -> Iterator[str]:
     for node in placement.eligible if pod["spec"].get("preemptionPolicy") != "Never" else ():
         lower = {holder.name for holder in node.pods if holder.priority < placement.pod.priority}
         if lower and not all(map(lower.isdisjoint, chain(*placement.holders_by_device(node)))):
-            yield (
-                f"its priority {placement.pod.priority} is higher than that of pods on these GPUs, but by default Kubernetes "
-                "has no preemption for DRA devices (KEP-5690); Kueue can preempt them: docs/operate/queues.md"
-            )
+            yield NEEDS_COMPONENT
             return
 
 

@@ -6,12 +6,13 @@ from collections.abc import Iterable
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
+from vgpu_kube.scheduling import holds
 from vgpu_kube.scheduling.nodes import obstacle, untolerated
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_state import driver
 
 USUAL_TAINT: Document = {"key": WHOLE_GPU_RESOURCE, "effect": "NoSchedule"}
-# These mark a node that is unhealthy, new, leaving or part of the control plane, so they are not for workloads to tolerate.
+# These mark a node that is unhealthy, new, held, leaving or part of the control plane, so they are not for workloads to tolerate.
 _SYSTEM_PREFIXES = (
     "node.kubernetes.io/",
     "node-role.kubernetes.io/control-plane",
@@ -22,6 +23,7 @@ _SYSTEM_PREFIXES = (
     "CriticalAddonsOnly",
     "ToBeDeletedByClusterAutoscaler",
     driver.STARTUP_TAINT,
+    holds.KEY,
 )
 
 

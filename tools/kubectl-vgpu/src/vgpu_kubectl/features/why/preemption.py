@@ -1,0 +1,69 @@
+"""Explains a pod's part in a preemption, from what the controller has written into the pod's own namespace. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from datetime import datetime, timedelta
+
+from vgpu_kube import fields
+from vgpu_kube.documents import Document
+from vgpu_kube.scheduling import holds
+from vgpu_kubectl.features.why.snapshot import Snapshot
+from vgpu_kubectl.features.why.tenant.scheduler_message import lacks_gpus
+from vgpu_kubectl.model.events import scheduling_condition, written_at
+from vgpu_kubectl.model.objects.conditions import find_condition
+
+REASONS = (holds.REASON_PREEMPTING, holds.REASON_NOT_PREEMPTING)
+NEEDS_COMPONENT = (
+    "Kubernetes has no preemption for DRA devices (KEP-5690), so its priority frees a GPU only with components/preemption (Helm: "
+    f"components.preemption=true): {holds.PAGE}"
+)
+_LIMIT = timedelta(seconds=holds.MAX_HOLD_S)
+
+
+def explain_victim(pod: Document) -> list[str]:
+    """Returns a sentence if the controller has preempted the pod."""
+    condition = find_condition(pod, "DisruptionTarget") or {}
+    return [f"it was {condition.get('message')}: {holds.PAGE}"] if condition.get("reason") == holds.REASON_PREEMPTED else []
+
+
+def with_preemption(reasons: Sequence[str], pod: Document, events: Iterable[Document], snapshot: Snapshot) -> list[str]:
+    """Adds to the reasons of an unscheduled pod what it preempts, or why it does not. `events` are those of its name."""
+    uid, spec = pod["metadata"].get("uid"), pod["spec"]
+    told = [event for event in events if event.get("reason") in REASONS and event["involvedObject"].get("uid") == uid]
+    if not told and not holds.attempts(pod):
+        has_priority = (spec.get("priority") or 0) > 0 and spec.get("preemptionPolicy") != "Never"
+        # For a user who sees all pods, the reasons already name the component if it would help.
+        is_unknown = has_priority and lacks_gpus(pod) and not snapshot.hidden.isdisjoint(("pods", "resourceslices"))
+        return list(dict.fromkeys([*reasons, *[NEEDS_COMPONENT] * is_unknown]))
+    others = [reason for reason in reasons if reason != NEEDS_COMPONENT]
+    latest = max(told, key=written_at, default={})
+    if node := _held_node(pod, snapshot):
+        return [f"node {node} is held for it, until the pods that it preempts have terminated", *others]
+    if latest.get("reason") == holds.REASON_PREEMPTING and "nodes" in snapshot.hidden:
+        return [f"{latest['message']}, and waits until they have terminated"]
+    return [*others, latest["message"]] if latest.get("reason") == holds.REASON_NOT_PREEMPTING else others
+
+
+def explain_hidden_hold(
+    pod: Document, snapshot: Snapshot, read_victims: Callable[[], Iterable[Document]], now: datetime
+) -> list[str]:
+    """Explains a taint to a user who cannot see nodes, if a pod of the namespace was just preempted.
+
+    `read_victims` returns the namespace's Events about preempted pods.
+    """
+    message = (scheduling_condition(pod) or {}).get("message") or ""
+    if "nodes" not in snapshot.hidden or "untolerated taint" not in message or holds.attempts(pod):
+        return []
+    victims = (event for event in read_victims() if event.get("reason") == holds.REASON_PREEMPTED)
+    return [
+        f"pod {fields.mapping(event, 'involvedObject').get('name')} was {event['message']}; that node has a taint "
+        "until the preemption is complete, so do not add a toleration for it"
+        for event in sorted(victims, key=written_at)[-1:]
+        if now - datetime.fromisoformat(written_at(event)) < _LIMIT
+    ]
+
+
+def _held_node(pod: Document, snapshot: Snapshot) -> str | None:
+    held = ((node.name, taint.get("value", "")) for node in snapshot.nodes if (taint := holds.hold_taint(node.document)))
+    return next((name for name, value in held if holds.is_preempting(pod, (value,))), None)
