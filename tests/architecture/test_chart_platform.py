@@ -82,7 +82,7 @@ def test_an_old_kubernetes_fails_only_a_first_installation_of_the_dra_driver() -
 
 
 def test_the_setup_page_installs_as_the_readme_does() -> None:
-    assert manual.steps_of("docs/operate/setup.md")[0].commands == manual.steps_of("README.md")[-1].commands
+    assert manual.steps_of("docs/operate/setup.md")[1].commands == manual.steps_of("README.md")[-1].commands
 
 
 def _kustomization(folder: Path) -> Object:

@@ -33,8 +33,11 @@ DOCUMENTS = {str(path.relative_to(ROOT)): path.read_text() for path in sorted([*
 _FOREIGN_MESSAGES = {
     "cannot allocate all claims",
     "DRA driver manager.nvidia.com is not registered",
+    "endpoint not found in cache for a registered resource",
+    "failed calling webhook",
     "failed to synchronize plugin with split messages",
     "FailedPrepareDynamicResources",
+    "Insufficient manager.nvidia.com/memory",
     "Insufficient nvidia.com/gpu",
     "Insufficient Permissions",
     "UnexpectedAdmissionError",
@@ -242,7 +245,6 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/operate/distributions.md": {"--root-dir", "--data-dir", "--kubelet-root-dir"},
         "docs/operate/helm.md": {"--kube-version", "--set", "--skip-tests", "--wait"},
         "docs/operate/large-clusters.md": {"--show-managed-fields", "--subresource"},  # of kubectl
-        "docs/operate/setup.md": {"--reset-then-reuse-values", "--set"},
         "docs/operate/upgrade.md": {"--set", "--wait"},
         "README.md": {"--hardware", "--format", "--query-gpu"},  # of vgpu-demo and nvidia-smi
         "docs/operate/hardware-check.md": {"--allow-busy", "--hardware", "--library", "--platform", "--report", "--wildcards"},
@@ -255,6 +257,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
             *("--mem-fraction-static", "--max-running-requests", "--cuda-graph-max-bs", "--chunked-prefill-size"),
             *("--n-gpu-layers", "--ctx-size", "--ubatch-size", "--kv", "--max"),
         },
+        "docs/operate/setup.md": {"--install-nvidia-plugin"},  # of eksctl
         "docs/use/simulated-gpus.md": {"--for", "--from-file"},
     }.get(name, set())
     if name == "docs/reference/performance.md":

@@ -107,7 +107,7 @@ def test_the_readme_runs_an_existing_deployment_beside_a_share(cluster: Cluster,
 @pytest.mark.timeout(600)
 @pytest.mark.usefixtures("notes")
 def test_the_setup_page_adds_budgets_and_monitoring(cluster: Cluster) -> None:
-    _, budgets, monitoring, _ = manual.steps_of(SETUP)
+    _, _, budgets, monitoring, _ = manual.steps_of(SETUP)
     for team in ("team-a", "team-b"):
         kubectl(cluster, "create", "namespace", team)
     with custom_resources(cluster, "monitoring.coreos.com", "PodMonitor", "PrometheusRule"):

@@ -58,10 +58,10 @@ def reader(cluster: Cluster, native: Path, tmp_path: Path) -> Iterator[Callable[
     names = [f"vgpu-{service}" for service in ("dra-plugin", "monitor", "nri-plugin", "registry", "webhook")]
     for folder, tag in {"release": __version__, "my-overlay": "next"}.items():
         images = [{"name": name, "newName": f"{REGISTRY}{name}", "newTag": tag} for name in names]
-        deployment.overlay(tmp_path / folder, images=images)
+        deployment.overlay(tmp_path / folder, components=("extended-resource", "packing"), images=images)
     (tmp_path / "dist").mkdir()
     installed = rollout.kubectl(cluster, "kustomize", str(tmp_path / "release"))
-    (tmp_path / "dist/install-production.yaml").write_text(installed)
+    (tmp_path / "dist/install-standard-generic.yaml").write_text(installed)
     environment = {
         **os.environ,
         "PATH": f"{cluster.kubectl.parent}:{Path(sys.executable).parent}:{os.environ['PATH']}",  # the latter has kubectl-vgpu

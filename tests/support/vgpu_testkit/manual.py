@@ -24,6 +24,7 @@ _PAGES = (
 
 _LIBRARY = "ghcr.io/coldzerofear/vgpu-manager-dra-driver"
 _HELM = "test_helm.py runs it, with the chart of the checkout"
+_SWITCH = "test_switching.py runs it"
 # By the command, why it does not run.
 NOT_RUN = {
     **dict.fromkeys(
@@ -50,6 +51,21 @@ NOT_RUN = {
         ),
         "tests/images/test_clients.py runs it",
     ),
+    **dict.fromkeys(
+        (
+            'kubectl patch daemonset nvidia-device-plugin-daemonset --namespace kube-system --patch "spec: {template: {spec: '
+            "{affinity:    {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms:    "
+            "[{matchExpressions: [{key: manager.nvidia.com/vgpu, operator: NotIn, values: ['true']}]}]}}}}}}\"",
+            "kubectl drain node-a --ignore-daemonsets --delete-emptydir-data",
+            r"kubectl wait node/node-a --for=jsonpath='{.status.capacity.nvidia\.com/gpu}'=0 --timeout=10m",
+            "kubectl uncordon node-a",
+            "kubectl label node node-a manager.nvidia.com/vgpu-",
+            "kubectl wait resourceslices --field-selector spec.nodeName=node-a,spec.driver=manager.nvidia.com --for=delete "
+            "--timeout=5m",
+        ),
+        _SWITCH,
+    ),
+    "kubectl label namespace team-c manager.nvidia.com/gpu-memory-budget=0": _HELM,
     "kubectl vgpu doctor": "test_helm.py runs it, within the test process",
     "make demo": ".ci/run runs it",
     "make test": ".ci/run runs it",
