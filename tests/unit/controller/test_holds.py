@@ -2,6 +2,7 @@
 
 import pytest
 
+from vgpu_kube.budgets import read_unscheduled_pod
 from vgpu_kube.scheduling import holds
 from vgpu_testkit.kubectl.scheduling import share
 from vgpu_testkit.preemption.world import WHOLE, World
@@ -30,6 +31,28 @@ def test_hold_lasts_until_the_pod_is_bound_also_across_a_restart(world):
     world.run("new", "a", 40, priority=100)
 
     assert world.advance() == ["release a"]
+
+
+def test_pod_that_also_lacks_cpu_tolerates_the_hold_only_when_its_gpu_is_free():
+    world = World("a")
+    world.run("old", "a", terminationGracePeriodSeconds=100)
+    world.run_without_gpu("busy", "a", cpu=14)
+    world.wait("new", WHOLE, cpu=8)
+    assert world.advance(100) == ["hold a for new", "delete old"]
+
+    world.remove("old")
+
+    assert world.advance(10) == ["hold a for new"]
+    assert [toleration["effect"] for toleration in holds.tolerations(world.pods["new"])] == ["PreferNoSchedule", "NoSchedule"]
+    assert holds.attempts(world.pods["new"]) == ("hold-0",)
+
+
+def test_tolerations_of_a_preemption_do_not_defer_the_claims_of_a_pod(world):
+    pod = world.pods["new"]
+
+    gated = [read_unscheduled_pod({**pod, "metadata": {"uid": "", "generation": number}}).was_gated for number in (2, 3)]
+
+    assert gated == [False, True]
 
 
 def test_hold_ends_with_its_pod(world):

@@ -168,7 +168,7 @@ def read_unscheduled_pod(pod: Document) -> UnscheduledPod:
     metadata, spec, names = pod["metadata"], pod["spec"], fields.claim_names(pod)
     return UnscheduledPod(
         uid=metadata["uid"],
-        was_gated=bool(spec.get("schedulingGates")) or metadata.get("generation", 1) > 1 + len(holds.attempts(pod)),
+        was_gated=bool(spec.get("schedulingGates")) or metadata.get("generation", 1) > 1 + len(holds.tolerations(pod)),
         claims=frozenset(filter(None, names.values())),
         unresolved=frozenset(entry for entry, name in names.items() if not name).difference(fields.generated_claim_names(pod)),
     )

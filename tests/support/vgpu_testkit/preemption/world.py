@@ -97,9 +97,10 @@ class World:
 
     def _apply(self, step):
         match step:
-            case Hold(pod, node):
+            case Hold(pod, node, is_deferred):
                 taint = self.inventory.holds.get(node) or self._set_hold(node, f"hold-{next(self._values)}")
-                self.pods[pod.name]["spec"].setdefault("tolerations", []).append({"key": holds.KEY, "value": taint["value"]})
+                effect = holds.DEFERRED_EFFECT if is_deferred else "NoSchedule"
+                self.pods[pod.name]["spec"].setdefault("tolerations", []).append({**taint, "effect": effect})
                 self.put(self.inventory.note_pod, objects.read_pod, self.pods[pod.name])
                 self.log.append(f"hold {node} for {pod.name}")
             case Preempt(pod, _, victims):

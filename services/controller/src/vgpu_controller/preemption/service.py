@@ -163,7 +163,8 @@ class _Term:
         """Writes the toleration first. A pod that lacks it would be excluded from its own room."""
         taint = self._inventory.holds.get(step.node)
         value = taint["value"] if taint else secrets.token_hex(8)
-        await _catch_up(self._pods, await writes.add_toleration(self._api, step.pod, value))
+        effect = holds.DEFERRED_EFFECT if step.is_deferred else "NoSchedule"
+        await _catch_up(self._pods, await writes.add_toleration(self._api, step.pod, value, effect))
         if taint is None:
             await _catch_up(self._nodes, await writes.set_hold(self._api, step.node, value))
         _log.info("node held", pod=step.pod.name, namespace=step.pod.namespace, resource=f"node/{step.node}")

@@ -16,10 +16,10 @@ _CONFLICT_RETRIES = 5
 _REPORTER = "vgpu-controller"
 
 
-async def add_toleration(api: KubeApi, pod: Pod, value: str) -> Document:
+async def add_toleration(api: KubeApi, pod: Pod, value: str, effect: str) -> Document:
     """Appends the toleration for a hold, unless the pod has changed since it was read."""
     document = pod.document or {}
-    ours = {"key": holds.KEY, "operator": "Equal", "value": value, "effect": "NoSchedule"}
+    ours = {"key": holds.KEY, "operator": "Equal", "value": value, "effect": effect}
     body = {
         "metadata": {"resourceVersion": document["metadata"]["resourceVersion"]},
         "spec": {"tolerations": [*fields.sequence(document, "spec", "tolerations"), ours]},

@@ -15,6 +15,8 @@ from vgpu_kube.documents import Document
 KEY = "status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption"
 MAX_HOLD_S = 300
 MAX_ATTEMPTS = 3  # of one pod
+DEFERRED_EFFECT = "PreferNoSchedule"
+"""A toleration with this effect joins a hold, but does not open the node. The next with its value does, in the same attempt."""
 PAGE = "docs/operate/preemption.md"
 
 # The reasons of the controller's Events.
@@ -33,10 +35,19 @@ def held_since_s(taint: Document) -> float:
     return datetime.fromisoformat(taint["timeAdded"]).timestamp() if taint.get("timeAdded") else 0.0
 
 
+def tolerations(pod: Document) -> list[Document]:
+    """Returns the pod's tolerations for holds, the latest last. Tolerations cannot be removed from a pod."""
+    return [toleration for toleration in fields.sequence(pod, "spec", "tolerations") if toleration.get("key") == KEY]
+
+
 def attempts(pod: Document) -> tuple[str, ...]:
-    """Returns the values of the holds that the pod has joined, the latest last. Tolerations cannot be removed from a pod."""
-    tolerations = fields.sequence(pod, "spec", "tolerations")
-    return tuple(toleration.get("value") or "" for toleration in tolerations if toleration.get("key") == KEY)
+    """Returns the values of the holds that the pod has joined, the latest last."""
+    values, deferred = [], None
+    for toleration in tolerations(pod):
+        value = toleration.get("value") or ""
+        values += [value] if value != deferred else []
+        deferred = value if toleration.get("effect") == DEFERRED_EFFECT else None
+    return tuple(values)
 
 
 def is_preempting(pod: Document, hold_values: Collection[str]) -> bool:

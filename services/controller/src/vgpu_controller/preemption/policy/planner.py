@@ -31,10 +31,15 @@ _EXHAUSTED = f"it was not scheduled after {holds.MAX_ATTEMPTS} attempts; recreat
 
 @dataclass(frozen=True, slots=True)
 class Hold:
-    """Gives the pod a toleration for the node's hold, and takes that hold if there is none."""
+    """Gives the pod a toleration for the node's hold, and takes that hold if there is none.
+
+    A pod that also lacks CPU or memory first gets a toleration that `is_deferred`, and the real one when its GPUs are free. That
+    makes the scheduler retry it, and preempt for the rest. The release of a claim only wakes pods that lack nothing else.
+    """
 
     pod: Pod
     node: str
+    is_deferred: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +76,7 @@ class _Attempt:
     number: int
     joined_s: float
     progress_s: float
+    occupied_s: float = 0.0  # when its GPUs were last seen in use
     has_deleted: bool = False
     is_over: bool = False
 
@@ -193,7 +199,7 @@ class Planner:
     def _begin(
         self, demand: Demand, situation: Situation, members: dict[str, int], refusals: dict[str, Refusal]
     ) -> Iterator[Step]:
-        """Plans for a pod without a hold. Equal pods share their refusal."""
+        """Plans for a pod without a hold. Equal pods that preempt none share one decision."""
         pod, shape = demand.pod, demand.shape
 
         def may_hold(node: str) -> bool:
@@ -210,7 +216,7 @@ class Planner:
         self._progress[pod.uid].node = "" if plan.victims else plan.node
         is_resuming = attempts and plan.awaited and _ends_before(plan, situation.now_s + _RESUME_S)
         if may_hold(plan.node) and (plan.victims or is_resuming or plan.node in self._inventory.holds):
-            yield Hold(pod, plan.node)
+            yield Hold(pod, plan.node, is_deferred=plan.lacks_resources and not plan.has_gpus)
         elif plan.awaited:
             yield from self._explain(pod, _AWAITING)
 
@@ -228,10 +234,7 @@ class Planner:
         plan = demand and choice.plan_on(demand, self._inventory.nodes[node], situation)
         if plan and not (plan.victims and attempt.has_deleted):
             situation.plans.append(plan)
-            if plan.awaited and not plan.victims:
-                attempt.progress_s = now_s
-            if plan.victims and now_s >= attempt.joined_s + _SETTLE_S:
-                yield Preempt(pod, node, plan.victims)
+            yield from _advance(plan, attempt, now_s)
         elif not self._inventory.has_allocation(pod) and not self._has_tainted_gpus(node):
             patience_s = _LOST_S
         attempt.is_over = now_s > attempt.progress_s + patience_s
@@ -255,6 +258,23 @@ class Planner:
         if reason != progress.reason or self._clock() > progress.explained_s + _REPEAT_S:
             progress.reason, progress.explained_s = reason, self._clock()
             yield Explain(pod, reason)
+
+
+def _advance(plan: Plan, attempt: _Attempt, now_s: float) -> Iterator[Step]:
+    pod = plan.demand.pod
+    if plan.victims:
+        if now_s >= attempt.joined_s + _SETTLE_S:
+            yield Preempt(pod, plan.node, plan.victims)
+        return
+    if plan.awaited:
+        attempt.progress_s = now_s
+    if not plan.has_gpus:
+        attempt.occupied_s = now_s
+    elif (
+        now_s >= attempt.occupied_s + _SETTLE_S
+        and holds.tolerations(plan.demand.document)[-1].get("effect") == holds.DEFERRED_EFFECT
+    ):
+        yield Hold(pod, plan.node)
 
 
 def _ends_before(plan: Plan, moment_s: float) -> bool:

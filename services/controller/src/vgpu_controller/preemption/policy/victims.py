@@ -45,6 +45,7 @@ class Plan:
 
     `victims` hold the GPUs. The `cost` also counts the pods that kube-scheduler will then preempt for CPU and memory.
     `awaited` are the terminating pods of the node, if the pod needs the room of any of them.
+    `has_gpus`: its GPUs are free now. `lacks_resources`: kube-scheduler must preempt pods too.
     """
 
     demand: Demand
@@ -53,6 +54,8 @@ class Plan:
     awaited: tuple[Pod, ...]
     uses: tuple[DeviceUse, ...]
     cost: Cost
+    has_gpus: bool
+    lacks_resources: bool
 
 
 @dataclass(slots=True, kw_only=True)
@@ -183,9 +186,11 @@ class NodeSearch:
     def _has_room(self, victims: Uids, devices: Sequence[PoolDevice]) -> bool:
         return self._allocate(victims | self.leaving, devices) is not None
 
-    def _allocate(self, gone: Uids, devices: Sequence[PoolDevice]) -> list[PoolDevice] | None:
+    def _allocate(self, gone: Uids | None, devices: Sequence[PoolDevice]) -> list[PoolDevice] | None:
+        """Allocates without the pods that are `gone`. With None, even the claims of pods that no longer exist count."""
+        uses = (use for holders, use in self._held if gone is None or not holders <= gone)
         try:
-            return allocate(self._demand.claims, devices, (use for holders, use in self._held if not holders <= gone))
+            return allocate(self._demand.claims, devices, uses)
         except Undecided:
             return None
 
@@ -225,15 +230,17 @@ class NodeSearch:
 
     def _plan(self, victims: Uids) -> Plan:
         pods = self.node.pods
-        is_free = self._allocate(_NONE, self._devices) is not None and self._has_resources_without(_NONE)
-        is_enough = self._has_resources(victims)
+        has_gpus, others = self._allocate(None, self._devices) is not None, self._others(victims)
+        awaits = not has_gpus or not (others or self._has_resources_without(_NONE))
         return Plan(
             demand=self._demand,
             node=self.node.name,
             victims=tuple(pods[uid] for uid in sorted(victims)),
-            awaited=tuple(pods[uid] for uid in self.leaving) if is_enough and not is_free else (),
+            awaited=tuple(pods[uid] for uid in self.leaving) if awaits else (),
             uses=tuple(self._uses(victims)),
-            cost=self._cost(victims | self._others(victims)),
+            cost=self._cost(victims | others),
+            has_gpus=has_gpus,
+            lacks_resources=bool(others),
         )
 
     def _uses(self, victims: Uids) -> Iterator[DeviceUse]:
