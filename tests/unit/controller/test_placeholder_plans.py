@@ -285,6 +285,7 @@ def test_cluster_autoscaler_gets_one_placeholder_and_only_while_no_node_matches(
     world = World(has_karpenter=False)
     world.add(WHOLE, priority=-11, nodeSelector={"pool": "expendable"})
     world.add_node("other-pool", labels={"pool": "b"})
+    world.add(WHOLE, cpu=9000, nodeSelector={"pool": "a"})
     world.add(WHOLE, count=3, cpu=1, nodeSelector={"pool": "a"})
     assert world.requests() == [{"cpu": "1", "nvidia.com/gpu": "1"}]
 
@@ -294,13 +295,15 @@ def test_cluster_autoscaler_gets_one_placeholder_and_only_while_no_node_matches(
 
 
 def test_stored_attempts_keep_their_format():
-    text = '{"7f3a": ["node-a", "2026-01-01T00:00:00+00:00", true]}'
+    text = '{"schema": 1, "pods": {"7f3a": ["node-a", "2026-01-01T00:00:00+00:00", true]}}'
     attempts = {"7f3a": Attempt(node="node-a", since=datetime(2026, 1, 1, tzinfo=UTC), is_misfit=True)}
 
     assert (encode_attempts(attempts), decode_attempts(text)) == (text, attempts)
 
 
-@pytest.mark.parametrize("text", ["", "[]", '{"a": 1}', '{"a": ["n", "yesterday", true]}', '{"a": ["n", 1, true]}'])
+@pytest.mark.parametrize(
+    "text", ["", "[]", "{}", '{"schema": 2, "pods": {}}', '{"schema": 1, "pods": {"a": ["n", "yesterday", true]}}']
+)
 def test_malformed_attempts_are_rejected(text):
     with pytest.raises(MalformedInput, match="the stored attempts are malformed"):
         decode_attempts(text)

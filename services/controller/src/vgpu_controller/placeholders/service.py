@@ -87,7 +87,7 @@ class _Placeholders:
     async def serve(self, gpu_bytes: int) -> None:
         stored = await self._api.request("GET", self._store)
         try:
-            self._stored = decode_attempts(fields.mapping(stored, "data").get("attempts", "{}"))
+            self._stored = decode_attempts(fields.mapping(stored, "data").get("attempts") or encode_attempts({}))
         except MalformedInput as exc:
             _log.warning("earlier attempts are ignored", path=self._store, reason=str(exc))
         planner = Planner(self._hardware, self._stored, gpu_bytes=gpu_bytes)

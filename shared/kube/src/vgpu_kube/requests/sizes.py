@@ -2,15 +2,44 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from functools import lru_cache, reduce
 
 from vgpu_kube.budgets import Amount
+from vgpu_kube.documents import Document
 from vgpu_kube.mig import compute_percent
-from vgpu_kube.requests.asked import Kind, RequestedDevices
+from vgpu_kube.requests.asked import Kind, RequestedDevices, selectors_of
 from vgpu_kube.requests.hardware import DeviceModel, Hardware, Node
+from vgpu_kube.requests.kinds import read_kinds
 from vgpu_kube.requests.limits import WHOLE_PERCENT
 from vgpu_kube.requests.other_kind import switched
 from vgpu_kube.requests.placements import first_choices
+from vgpu_kube.requests.topology import as_written
+
+
+class Catalog:
+    """Reads claims with the cluster's DeviceClasses and GPUs, in the interface `vgpu_kube.budgets.GpuSizes`.
+
+    `unknown` is the size that counts while the cluster has had no such GPU.
+    """
+
+    def __init__(self, find_class: Callable[[str], Document | None], hardware: Hardware, unknown: Amount | None = None) -> None:
+        self.find_class, self._hardware, self._unknown = find_class, hardware, unknown
+
+    def read_requests(self, spec: Document) -> Sequence[Sequence[RequestedDevices]]:
+        return read_kinds(as_written(spec), self.find_class, self._hardware.devices)
+
+    def selectors(self, asked: RequestedDevices) -> tuple[str, ...]:
+        """Returns the selectors of the request's class, followed by its own."""
+        return (*selectors_of((self.find_class(asked.device_class) or {"spec": {}})["spec"]), *asked.selectors)
+
+    def largest(self, asked: RequestedDevices) -> tuple[Amount, int]:
+        size, count = largest_for(asked, self.selectors(asked), self._hardware)
+        return (size, count) if count or self._unknown is None else (self._unknown, 1)
+
+    def size(self, pool: str, device: str) -> Amount | None:
+        model = self._hardware.device(pool, device)
+        return None if model is None else size_of(model)
 
 
 def largest(kind: Kind, selectors: tuple[str, ...], hardware: Hardware) -> tuple[Amount, int]:

@@ -18,6 +18,7 @@ from vgpu_kube.scheduling.capacity import amount
 from vgpu_state.errors import MalformedInput
 
 RETRY_HOURS = 6
+_SCHEMA = 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +55,8 @@ def plan_attempt(demand: Demand, earlier: Attempt | None, nodes: Iterable[NewNod
 
 def encode_attempts(attempts: Mapping[str, Attempt]) -> str:
     """Returns the attempts as JSON: by the pod's UID, the node, the time and whether it is a misfit."""
-    return json.dumps({uid: [attempt.node, attempt.since.isoformat(), attempt.is_misfit] for uid, attempt in attempts.items()})
+    pods = {uid: [attempt.node, attempt.since.isoformat(), attempt.is_misfit] for uid, attempt in attempts.items()}
+    return json.dumps({"schema": _SCHEMA, "pods": pods})
 
 
 def decode_attempts(text: str) -> dict[str, Attempt]:
@@ -64,11 +66,14 @@ def decode_attempts(text: str) -> dict[str, Attempt]:
         MalformedInput: the text is anything else.
     """
     try:
+        stored = json.loads(text)
+        if stored["schema"] != _SCHEMA:
+            raise MalformedInput(f"the stored attempts are malformed: they do not have the schema {_SCHEMA}")
         return {
             uid: Attempt(node=str(node), since=datetime.fromisoformat(since).astimezone(), is_misfit=bool(is_misfit))
-            for uid, (node, since, is_misfit) in json.loads(text).items()
+            for uid, (node, since, is_misfit) in stored["pods"].items()
         }
-    except (ValueError, TypeError, AttributeError) as exc:
+    except (ValueError, TypeError, KeyError, AttributeError) as exc:
         raise MalformedInput(f"the stored attempts are malformed: {exc}") from exc
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
@@ -11,10 +11,9 @@ from decimal import Decimal
 from vgpu_kube import budgets, fields
 from vgpu_kube.budgets import Amount, GpuBudget
 from vgpu_kube.documents import Document
-from vgpu_kube.requests import sizes
-from vgpu_kube.requests.asked import Kind, RequestedDevices, selectors_of
-from vgpu_kube.requests.hardware import DeviceModel, Hardware
-from vgpu_kube.requests.kinds import read_kinds
+from vgpu_kube.requests.asked import Kind, RequestedDevices
+from vgpu_kube.requests.hardware import DeviceModel
+from vgpu_kube.requests.sizes import Catalog
 from vgpu_kube.scheduling import holds
 from vgpu_kube.scheduling.capacity import ZERO
 from vgpu_kube.scheduling.resources import pod_requests
@@ -71,36 +70,6 @@ class Demand:
 
     pod: PendingPod
     needs: tuple[Need, ...]
-
-
-class Catalog:
-    """Reads claims with the cluster's DeviceClasses and GPUs. It is the `GpuSizes` of the budgets."""
-
-    def __init__(self, find_class: Callable[[str], Document | None], hardware: Hardware, new_gpu_bytes: int) -> None:
-        self._find_class, self._hardware = find_class, hardware
-        self._new_gpu = Amount(memory_bytes=new_gpu_bytes, cores_percent=100)
-
-    def read_needs(self, claim: Document) -> list[Need] | None:
-        """Returns None if a placeholder cannot stand for the claim, such as for a MIG device. The last alternative counts."""
-        last = (alternatives[-1] for alternatives in self.read_requests(claim["spec"]))
-        wanted = [asked for asked in last if asked.kind not in _WITHOUT_GPU and not asked.has_admin_access]
-        if any(asked.kind not in (Kind.SHARE, Kind.WHOLE) or not self._find_class(asked.device_class) for asked in wanted):
-            return None
-        return [Need(asked=asked, selectors=self._selectors(asked)) for asked in wanted]
-
-    def read_requests(self, spec: Document) -> Iterable[Sequence[RequestedDevices]]:
-        return read_kinds(spec, self._find_class, self._hardware.devices)
-
-    def largest(self, asked: RequestedDevices) -> tuple[Amount, int]:
-        size, count = sizes.largest(asked.kind, self._selectors(asked), self._hardware)
-        return (size, count) if count else (self._new_gpu, 1)
-
-    def size(self, pool: str, device: str) -> Amount | None:
-        model = self._hardware.device(pool, device)
-        return None if model is None else sizes.size_of(model)
-
-    def _selectors(self, asked: RequestedDevices) -> tuple[str, ...]:
-        return (*selectors_of(fields.mapping(self._find_class(asked.device_class) or {}, "spec")), *asked.selectors)
 
 
 def capacity_of(device: DeviceModel) -> Amount:
@@ -164,7 +133,7 @@ def plan_demands(
     free = {name: claim for name, claim in claims.items() if not fields.allocation_results(claim)}
     # The claims of a pod that never had a scheduling gate are already charged.
     for pod in sorted(pods, key=lambda pod: pod.was_gated):
-        needs = [catalog.read_needs(free[name]) if name in free else None for name in pod.claims]
+        needs = [_read_needs(free[name], catalog) if name in free else None for name in pod.claims]
         if None in needs or not any(needs):
             continue
         if budget:
@@ -175,3 +144,12 @@ def plan_demands(
         for name in pod.claims:
             free.pop(name, None)
         yield Demand(pod=pod, needs=tuple(need for of_claim in needs for need in of_claim or ()))
+
+
+def _read_needs(claim: Document, catalog: Catalog) -> list[Need] | None:
+    """Returns None if a placeholder cannot stand for the claim, such as for a MIG device. The last alternative counts."""
+    last = (alternatives[-1] for alternatives in catalog.read_requests(claim["spec"]))
+    wanted = [asked for asked in last if asked.kind not in _WITHOUT_GPU and not asked.has_admin_access]
+    if any(asked.kind not in (Kind.SHARE, Kind.WHOLE) or not catalog.find_class(asked.device_class) for asked in wanted):
+        return None
+    return [Need(asked=asked, selectors=catalog.selectors(asked)) for asked in wanted]

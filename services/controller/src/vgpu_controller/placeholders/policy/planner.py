@@ -7,11 +7,12 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from decimal import Decimal
 from functools import reduce
 
 from vgpu_controller.placeholders.policy import packing
 from vgpu_controller.placeholders.policy.attempts import RETRY_HOURS, Attempt, NewNode, plan_attempt
-from vgpu_controller.placeholders.policy.demand import Catalog, Demand, PendingPod, capacity_of, is_within, plan_demands
+from vgpu_controller.placeholders.policy.demand import Demand, PendingPod, capacity_of, is_within, plan_demands
 from vgpu_kube import fields
 from vgpu_kube.budgets import Amount, GpuBudget
 from vgpu_kube.cluster.kept import keep_metadata
@@ -20,6 +21,7 @@ from vgpu_kube.pods.short_form import GPU
 from vgpu_kube.quantity import shown_gib
 from vgpu_kube.requests.asked import Kind
 from vgpu_kube.requests.hardware import Hardware
+from vgpu_kube.requests.sizes import Catalog
 from vgpu_kube.scheduling import holds
 from vgpu_kube.scheduling.nodes import obstacle, untolerated
 from vgpu_state import driver
@@ -60,7 +62,7 @@ class Plan:
 
 @dataclass(slots=True, kw_only=True)
 class _NodeHistory:
-    """`state` is what the scheduler waits for on a new node, and `changed` is when that last changed."""
+    """What is known of a new node. `state` is what the scheduler waits for there, and `changed` is when that last changed."""
 
     state: object
     changed: datetime
@@ -122,7 +124,7 @@ class Planner:
         by_namespace: defaultdict[str, dict[str, Document]] = defaultdict(dict)
         for claim in claims if pods else ():
             by_namespace[claim["metadata"]["namespace"]][claim["metadata"]["name"]] = claim
-        catalog = Catalog(cluster.find_class, self._hardware, self._gpu_bytes)
+        catalog = Catalog(cluster.find_class, self._hardware, Amount(memory_bytes=self._gpu_bytes, cores_percent=100))
         for namespace, waiting in pods.items():
             yield from plan_demands(waiting, by_namespace[namespace], cluster.find_budget(namespace), catalog)
 
@@ -144,10 +146,9 @@ class Planner:
                 wanted.append(demand)
         ages_s = ((cluster.now - history.changed).total_seconds() for name, history in self._new_nodes.items() if name in nodes)
         if all(age_s >= BINDING_S for age_s in ages_s):
-            placeholders = list(packing.plan_placeholders(packing.pack(wanted, gpu), placement))
             if not cluster.has_karpenter:  # Cluster Autoscaler needs only a first node, whose devices it then copies
-                placeholders = [] if self._has_node(placement, cluster.nodes) else placeholders[:1]
-            plan.placeholders |= packing.name_placeholders(placeholders)
+                wanted = [] if self._has_node(placement, cluster.nodes) else sorted(wanted, key=_size)[:1]
+            plan.placeholders |= packing.name_placeholders(packing.plan_placeholders(packing.pack(wanted, gpu), placement))
 
     def _new_node(self, node: Document) -> NewNode:
         name = node["metadata"]["name"]
@@ -185,6 +186,10 @@ def _explain_attempt(attempt: Attempt | None, now: datetime) -> str | None:
             f"{attempt.node}; check its tolerations, volumes and pod affinity, and recreate it: {_PAGE}"
         )
     return None
+
+
+def _size(demand: Demand) -> tuple[int, Decimal, Decimal]:
+    return sum(need.asked.count for need in demand.needs), demand.pod.cpus, demand.pod.memory_bytes
 
 
 def _queue_order(pod: PendingPod) -> tuple[int, datetime, str]:

@@ -10,9 +10,8 @@ from vgpu_controller.preemption.policy.inventory import KINDS, Inventory
 from vgpu_controller.preemption.policy.objects import Pod
 from vgpu_kube import budgets, fields
 from vgpu_kube.documents import Document
-from vgpu_kube.requests import sizes
-from vgpu_kube.requests.asked import Kind, RequestedDevices, selectors_of
-from vgpu_kube.requests.kinds import read_kinds
+from vgpu_kube.requests.asked import Kind, selectors_of
+from vgpu_kube.requests.sizes import Catalog
 from vgpu_kube.requests.topology import as_written
 from vgpu_kube.scheduling.claims import Claim, Request, read_claim
 from vgpu_kube.scheduling.extended import extended_claim
@@ -54,8 +53,9 @@ def read_demand(pod: Pod, inventory: Inventory) -> Demand | None:
     extended = frozenset(name for name in pod.requests if name in served or name.startswith("deviceclass.resource."))
     if extended:
         specs[pod.uid] = extended_claim(document, classes.values())
-    gpus = _KnownGpus(inventory)
-    parsed = [read_claim(spec, gpus.read_requests(spec), gpus.class_selectors) for spec in specs.values()]
+    gpus = Catalog(classes.get, inventory.hardware)
+    class_selectors = {name: selectors_of(device_class["spec"]) for name, device_class in classes.items()}
+    parsed = [read_claim(spec, gpus.read_requests(spec), class_selectors) for spec in specs.values()]
     requests = [request for claim in parsed for alternatives in claim for request in alternatives]
     if all(request.asked.kind is Kind.OTHER or request.asked.device_class not in classes for request in requests):
         return None
@@ -87,7 +87,7 @@ def exceeds_budget(demand: Demand, planned: Iterable[Demand], inventory: Invento
     charged = {name: {"spec": spec} for other in neighbors for name, spec in other.specs.items()} | {
         name: claim.document for name, claim in stored.items() if claim.is_allocated or name in competing
     }
-    gpus = _KnownGpus(inventory)
+    gpus = Catalog(inventory.classes.of().get, inventory.hardware)
     return not budget.allows(sum((budgets.claim_amount(claim, gpus) for claim in charged.values()), budgets.Amount()))
 
 
@@ -98,21 +98,3 @@ def _obstacle(request: Request, classes: Mapping[str, Document]) -> str:
     if asked.kind not in (*KINDS, Kind.UNKNOWN) or asked.has_admin_access or request.unsupported:
         return "only requests for shares and whole GPUs can preempt, and it also has another kind"
     return ""
-
-
-class _KnownGpus:
-    """The cluster's GPUs, in the interface that `vgpu_kube.budgets` requires."""
-
-    def __init__(self, inventory: Inventory) -> None:
-        self._classes, self._hardware = inventory.classes.of(), inventory.hardware
-        self.class_selectors = {name: selectors_of(device_class["spec"]) for name, device_class in self._classes.items()}
-
-    def read_requests(self, spec: Document) -> Sequence[Sequence[RequestedDevices]]:
-        return read_kinds(as_written(spec), self._classes.get, self._hardware.devices)
-
-    def largest(self, asked: RequestedDevices) -> tuple[budgets.Amount, int]:
-        return sizes.largest_for(asked, (*self.class_selectors.get(asked.device_class, ()), *asked.selectors), self._hardware)
-
-    def size(self, pool: str, device: str) -> budgets.Amount | None:
-        model = self._hardware.device(pool, device)
-        return None if model is None else sizes.size_of(model)
