@@ -6,6 +6,7 @@ import json
 import re
 import time
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from typing import Any
 from urllib.parse import urlencode
 
@@ -43,7 +44,10 @@ class Prometheus:
 
     def now_s(self) -> float:
         """Returns the Unix time on the clock that dates the samples. A query without a time is evaluated at that time."""
-        return next((float(series["value"][0]) for series in self._result("query", query="vector(1)")), time.time())
+        with suppress(QueryTooLarge):  # the report's own queries explain a limit
+            for series in self._result("query", query="vector(1)"):
+                return float(series["value"][0])
+        return time.time()
 
     def query(self, expression: str, at: int) -> list[tuple[Labels, float]]:
         return [(series["metric"], float(series["value"][1])) for series in self._result("query", query=expression, time=at)]
