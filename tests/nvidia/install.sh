@@ -1,12 +1,15 @@
 #!/bin/bash
-# Puts NVIDIA's real parts into a cache folder: the container toolkit and nvml.h from their Go modules, the user-space files of two
-# driver branches from Debian's non-free packages, and a virtual environment with cuda-bindings, nvitop, ptxas and cuda.h. Debian's
-# packages are unpacked, not installed. NVIDIA's licenses apply to the driver and CUDA files: never commit them.
-# vgpu_testkit/nvidia/parts.py reads the folder.
+# Puts NVIDIA's real parts into a cache folder: the container toolkit, the device plugin and nvml.h from their Go modules, the
+# user-space files of two driver branches from Debian's non-free packages, and a virtual environment with cuda-bindings, nvitop,
+# ptxas and cuda.h. Debian's packages are unpacked, not installed. NVIDIA's licenses apply to the driver and CUDA files: never
+# commit them. vgpu_testkit/nvidia/parts.py reads the folder.
 set -euo pipefail
 . "$(dirname "$0")/../support/packages.sh"
 
-lock=$(realpath "$(dirname "$0")/requirements.lock")
+here=$(realpath "$(dirname "$0")")
+lock=$here/requirements.lock
+# NVML's symbols are resolved when the programs load the library.
+linker=-Wl,--export-dynamic,--unresolved-symbols=ignore-in-object-files,-z,lazy
 toolkit=github.com/NVIDIA/nvidia-container-toolkit toolkit_version=v1.20.2
 go_nvml=github.com/NVIDIA/go-nvml@v0.13.5-0
 packages=(
@@ -42,13 +45,23 @@ build_toolkit() {
   [ "$(cat "$cache/BUILT" 2>/dev/null)" != "$wanted" ] || return 0
   command -v go >/dev/null || fail "go is not on PATH; it builds NVIDIA's container toolkit"
   cd "$cache"
-  # NVML's symbols are resolved when the programs load the library.
-  local linker=-Wl,--export-dynamic,--unresolved-symbols=ignore-in-object-files,-z,lazy
   quietly "cannot build the toolkit" env GOBIN="$cache/toolkit" go install -trimpath \
     -ldflags "-s -w -extldflags=$linker -X $toolkit/internal/info.version=${toolkit_version#v}" \
     "$toolkit"/cmd/nvidia-{ctk,cdi-hook,container-runtime}@$toolkit_version
   install -D -m 0644 "$(go mod download -json $go_nvml | jq -r .Dir)/pkg/nvml/nvml.h" include/nvml.h
   echo "$wanted" >BUILT
+}
+
+# go.mod pins the release. To change it: go get -C tests/nvidia github.com/NVIDIA/k8s-device-plugin@VERSION
+build_device_plugin() {
+  local folder=$cache/device-plugin
+  ! cmp -s "$here/go.mod" "$folder/go.mod" || return 0
+  command -v go >/dev/null || fail "go is not on PATH; it builds NVIDIA's device plugin"
+  quietly "cannot build the device plugin" env GOGC=400 GOFLAGS="-buildvcs=false -mod=readonly" go build -C "$here" -trimpath \
+    -gcflags all=-dwarf=false -ldflags "-s -w -extldflags=$linker" -o "$folder/" tool
+  local source
+  source=$(go list -C "$here" -m -f '{{.Dir}}' github.com/NVIDIA/k8s-device-plugin)
+  install -m 0644 "$source/deployments/static/nvidia-device-plugin.yml" "$here/go.mod" "$folder"
 }
 
 require_debian
@@ -61,4 +74,5 @@ unpack_driver 550 trixie libnvidia-gpucomp
 unpack_driver 535 bookworm
 install_wheels
 build_toolkit
-echo "NVIDIA Container Toolkit $toolkit_version, headers, drivers 535 and 550, ptxas and clients in $cache"
+build_device_plugin
+echo "NVIDIA Container Toolkit $toolkit_version, device plugin, headers, drivers 535 and 550, ptxas and clients in $cache"

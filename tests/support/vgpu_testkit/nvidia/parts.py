@@ -11,6 +11,11 @@ def toolkit_dir() -> Path:
     return _cached("toolkit")
 
 
+def device_plugin_dir() -> Path:
+    """The directory with nvidia-device-plugin, and its static manifest nvidia-device-plugin.yml."""
+    return _cached("device-plugin")
+
+
 def nvml_header() -> Path:
     return _cached("include/nvml.h")
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -10,14 +11,16 @@ from pathlib import Path
 
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.machine import Machine
 from vgpu_simulator.cluster.vgpu.rollout import LABEL, PLAYGROUND, kubectl
 from vgpu_simulator.polling import wait_until
+from vgpu_state import __version__
 from vgpu_testkit.cluster.vgpu import deployment
 from vgpu_testkit.cluster.vgpu.pod_daemons import pod_stack
 from vgpu_testkit.cluster.vgpu.pods import Namespace
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd import vgpu_node
-from vgpu_testkit.helm import run_helm
+from vgpu_testkit.helm import CHART, helm, run_helm
 
 NAMESPACE = "gpu-system"
 ENFORCE = "pod-security.kubernetes.io/enforce"
@@ -31,6 +34,8 @@ _HOST_PROC = {
     "extraVolumeMounts": [{"name": "host-proc", "mountPath": "/host-proc", "readOnly": True}],
 }
 SIMULATED_NODE = f"--set-json=draPlugin={json.dumps(_HOST_PROC)}"
+REGISTRY = "registry.example.com/gpu"
+VALUES = (f"--set=image.registry={REGISTRY}", SIMULATED_NODE)
 # gpu-setup marks its MIG instances there.
 _WRITABLE_HOST_PROC = _HOST_PROC | {"extraVolumeMounts": [{"name": "host-proc", "mountPath": "/host-proc"}]}
 SIMULATED_GPU_SETUP = f"--set-json=gpuSetup={json.dumps(_WRITABLE_HOST_PROC)}"
@@ -77,6 +82,17 @@ def uninstalled_node(cluster: Cluster, native: Path) -> Iterator[Namespace]:
             kubectl(cluster, "label", "node", cluster.node_name, LABEL.replace("=true", "-"))
 
 
+def tag_images(machine: Machine) -> None:
+    """Gives a node's images the names that they have in the manual's registry."""
+    for name in ("dra-plugin", "nri-plugin", "registry", "monitor", "webhook", "kubectl"):
+        machine.containerd.tag_image(f"docker.io/library/vgpu-{name}:{__version__}", f"{REGISTRY}/vgpu-{name}:{__version__}")
+
+
+def type_commands(cluster: Cluster, *commands: str) -> str:
+    """Runs commands of the manual with this cluster's node and namespace, and with the checkout's chart as the release."""
+    return "".join(_type(cluster, command) for command in commands)
+
+
 def written_by_webhook(cluster: Cluster) -> Object:
     """The webhook's certificate, CA bundles and secret paths, once it has written them.
 
@@ -90,3 +106,15 @@ def written_by_webhook(cluster: Cluster) -> Object:
         "clients": {one["name"]: one["clientConfig"] for one in configuration["webhooks"]},
         "certificate": cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}/secrets/vgpu-webhook")["data"],
     }
+
+
+def _type(cluster: Cluster, command: str) -> str:
+    program, *words = shlex.split(command.replace("node-a", cluster.node_name))
+    own = {"vgpu-manager": NAMESPACE, f"oci://{REGISTRY}/vgpu": str(CHART)}
+    arguments = [str(PLAYGROUND.parent / word) if word.startswith("examples/") else own.get(word, word) for word in words]
+    if program == "helm":
+        return helm(*arguments, *(VALUES if words[0] == "install" else ()), kubeconfig=cluster.admin_kubeconfig)
+    if program == "kubectl":
+        return kubectl(cluster, *arguments)
+    assert command == f"make release REGISTRY={REGISTRY}"  # the node already has the images
+    return ""
