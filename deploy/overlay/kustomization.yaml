@@ -19,6 +19,7 @@ components:
 #  - vgpu/components/network-policy
 #  - vgpu/components/packing
 #  - vgpu/components/node-hints
+#  - vgpu/components/preemption
 #  - vgpu/components/prometheus
   # With device-plugin, mps, gpu-setup, shared-loads or without-nri, keep overlays/production and list your platform's component here.
   # Applies site.yaml. Keep it last.

@@ -60,6 +60,7 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
         "components/old-names-settings",
         "components/openshift",
         "components/packing",
+        "components/preemption",
         "components/privileged-device-plugin",
         "components/prometheus",
         "components/reserved-nvidia-runtime",

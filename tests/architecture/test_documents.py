@@ -20,6 +20,7 @@ from vgpu_device.settings.command_line import describe_flags
 from vgpu_dra.events.documents import Reason
 from vgpu_dra.feature_gates import FeatureGates
 from vgpu_gpus.health import taints
+from vgpu_kube.scheduling import holds
 from vgpu_kubectl.commands.completion import known_options
 from vgpu_monitor.metrics import make_registry
 from vgpu_state.usage import NodeUsage
@@ -126,7 +127,9 @@ def test_no_document_names_a_metric_that_is_not_there(name: str) -> None:
 
 
 def test_event_reference_has_every_reason() -> None:
-    assert _keys("docs/reference/events.md") == {str(reason) for reason in Reason}
+    assert _keys("docs/reference/events.md") == {str(reason) for reason in Reason} | {
+        *(holds.REASON_PREEMPTED, holds.REASON_PREEMPTING, holds.REASON_NOT_PREEMPTING, "VgpuNoNodeRequested")
+    }
 
 
 def test_component_reference_has_every_component_and_overlay() -> None:

@@ -477,3 +477,27 @@ tests:
               summary: Container c of pod ml/classic holds all of GPU 1 on node a, and has not computed for 1d 0h 6m 0s.
               runbook: docs/operate/alerts.md#vgpuwholegpuidle
       - {alertname: VgpuWholeGpuIdle, eval_time: 30m}
+
+  - name: one long hold is stale, but a series of short ones is not
+    interval: 1m
+    input_series:
+      - series: 'kube_node_spec_taint{node="a", key="status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption", value="1"}'
+        values: "1x20 stale"
+      - series: 'kube_node_spec_taint{node="b", key="status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption", value="2"}'
+        values: "1x5 stale"
+      - series: 'kube_node_spec_taint{node="b", key="status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption", value="3"}'
+        values: "_x6 1x5 stale"
+      - {series: 'kube_node_spec_taint{node="c", key="nvidia.com/gpu", value="true"}', values: "1x30"}
+      - {series: 'up{job="vgpu-manager", node="c", container="controller"}', values: "0x30"}
+    alert_rule_test:
+      - {alertname: VgpuNodeHeld, eval_time: 9m}
+      - alertname: VgpuNodeHeld
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, node: a, value: "1"}
+            exp_annotations:
+              summary: >-
+                A preemption has left its taint on node a. New pods cannot run there.
+              runbook: docs/operate/alerts.md#vgpunodeheld
+      - {alertname: VgpuNodeHeld, eval_time: 22m}
+      - {alertname: VgpuServiceNotReady, eval_time: 22m}

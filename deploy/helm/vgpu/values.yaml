@@ -80,6 +80,7 @@ components:
   karpenter: null  # null means enabled with platform and extended-resource
   node-hints: false  # needs packing
   packing: null  # null means enabled with platform
+  preemption: false  # deletes GPU pods of lower priority
   startup-taint: false
   # Platforms
   bottlerocket: false

@@ -16,6 +16,7 @@
 - {name: old-names, values: oldNamesSettings, dra: true, requires: [webhook]}
 - {name: packing, values: packing, dra: true, requires: [webhook]}
 - {name: node-hints, dra: true, requires: [packing]}
+- {name: preemption, dra: true}
 - {name: startup-taint, dra: true}
 - {name: karpenter, dra: true}
 - {name: autoscaling, values: autoscaling, dra: true, requires: [karpenter]}

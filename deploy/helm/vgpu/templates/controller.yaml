@@ -26,6 +26,9 @@ subjects:
 
 {{/* The variables of the enabled jobs, as entries of `env`. The controller is installed if there are any. */}}
 {{- define "vgpu.controller.jobs" }}
+  {{- if include "vgpu.has" (list . "preemption") }}
+            - {name: VGPU_PREEMPTION, value: "true"}
+  {{- end }}
   {{- if include "vgpu.has" (list . "autoscaling") }}
             - {name: VGPU_PLACEHOLDERS, value: "true"}
     {{- with (.Values.autoscaling).gpuMemory }}

@@ -26,8 +26,8 @@ spec:
         - alert: VgpuServiceNotReady
           expr: >-
             max by (node, container) (
-              vgpu_ready{container!~"nri-plugin.*|monitor|webhook"}
-              or 0 * up{job="vgpu-manager", container!~"nri-plugin.*|monitor|webhook"}
+              vgpu_ready{container!~"nri-plugin.*|monitor|webhook|controller"}
+              or 0 * up{job="vgpu-manager", container!~"nri-plugin.*|monitor|webhook|controller"}
             ) == 0
           for: 5m
           labels: {severity: critical}
@@ -199,6 +199,15 @@ spec:
             summary: >-
               The admission webhook's certificate expires in {{ $value | humanizeDuration }}.
             runbook: docs/operate/alerts.md#vgpuwebhookcertificateends
+        # From kube-state-metrics, because the usual cause is a controller that no longer runs. Each hold has its own value.
+        - alert: VgpuNodeHeld
+          expr: max by (node, value) (kube_node_spec_taint{key="status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption"})
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: >-
+              A preemption has left its taint on node {{ $labels.node }}. New pods cannot run there.
+            runbook: docs/operate/alerts.md#vgpunodeheld
         # The series stays at 0 after an overrun, so this also fires for one that ended between two scrapes, as through a stop.
         # The range bridges a restart of dra-plugin.
         - alert: VgpuMemoryOverrun

@@ -1,0 +1,135 @@
+{{- /* Generated from deploy/kustomize/components/preemption by `make chart`. Do not edit. */}}
+{{- if include "vgpu.has" (list . "preemption") }}
+# RBAC lets the controller patch every node and pod, and delete every pod. This policy leaves it only the writes of a preemption.
+# It matches the service account in any namespace, as the policies of base do.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: vgpu-manager-preemption
+  labels:
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [nodes, pods, pods/status], operations: [UPDATE]}
+      # A policy for evictions could not see the pod.
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [DELETE]}
+  matchConditions:
+    - name: by-the-controller
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:vgpu-controller$')
+    # The controller's own placeholder pods have a policy of their own.
+    - name: not-a-placeholder
+      expression: >-
+        oldObject.spec.?schedulerName.orValue('') != 'vgpu-placeholder' || has(oldObject.spec.nodeName) ||
+        request.namespace != request.userInfo.username.split(':')[2]
+  variables:
+    - name: key
+      expression: "'status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption'"
+    # The one field that the request may change, or "" for a deletion.
+    - name: field
+      expression: >-
+        request.operation == 'DELETE' ? '' : request.resource.resource == 'nodes' ? 'taints' :
+        request.?subResource.orValue('') == 'status' ? 'conditions' : 'tolerations'
+    - name: before
+      expression: "dyn(variables.field == 'conditions' ? oldObject.status : oldObject.spec)"
+    - name: after
+      expression: "dyn(variables.field == 'conditions' ? object.status : object.spec)"
+  validations:
+    # These iterate over the fields, so they cover those of later Kubernetes releases. A status update also stores the metadata.
+    - expression: >-
+        variables.field == '' ||
+        [dyn(object.metadata), dyn(oldObject.metadata)].all(metadata, metadata.all(field,
+        field in ['managedFields', 'generation'] || dyn(object.metadata)[?field] == dyn(oldObject.metadata)[?field])) &&
+        [variables.before, variables.after].all(part, part.all(field,
+        field == variables.field || variables.before[?field] == variables.after[?field]))
+      message: the controller may change only the taints of a node, and the tolerations and conditions of a pod
+      reason: Forbidden
+    - expression: >-
+        variables.field != 'taints' ||
+        variables.after.?taints.orValue([]).filter(taint, taint.key != variables.key || taint.effect != 'NoSchedule') ==
+        variables.before.?taints.orValue([]).filter(taint, taint.key != variables.key)
+      message: the controller may add or remove only the NoSchedule taint of a preemption
+      reason: Forbidden
+    - expression: >-
+        variables.field != 'tolerations' || !has(oldObject.spec.nodeName) &&
+        variables.after.?tolerations.orValue([]).filter(toleration, toleration.?key.orValue('') != variables.key) ==
+        variables.before.?tolerations.orValue([]).filter(toleration, toleration.?key.orValue('') != variables.key)
+      message: the controller may add only the toleration of a preemption, to an unscheduled pod
+      reason: Forbidden
+    - expression: >-
+        variables.field != 'conditions' ||
+        variables.after.?conditions.orValue([]).filter(condition, condition.type != 'DisruptionTarget') ==
+        variables.before.?conditions.orValue([]).filter(condition, condition.type != 'DisruptionTarget')
+      message: the controller may set only the condition DisruptionTarget
+      reason: Forbidden
+    # A deletion can be validated against a version of the pod that still lacks the condition, so that is not required.
+    - expression: >-
+        !(variables.field in ['', 'conditions']) ||
+        has(oldObject.spec.nodeName) && oldObject.spec.?priority.orValue(0) < 2000000000 &&
+        (size(oldObject.spec.?resourceClaims.orValue([])) > 0 || has(oldObject.status.extendedResourceClaimStatus))
+      message: the controller may preempt only scheduled pods with a ResourceClaim and without a system priority
+      reason: Forbidden
+    # The API server has already filled in the pod's grace period if the request has none.
+    - expression: >-
+        variables.field != '' ||
+        request.options.?gracePeriodSeconds.orValue(oldObject.spec.terminationGracePeriodSeconds) >=
+        oldObject.spec.terminationGracePeriodSeconds
+      message: the controller may not shorten a pod's grace period
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: vgpu-manager-preemption
+  labels:
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  policyName: vgpu-manager-preemption
+  validationActions: [Deny]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: vgpu-controller-preemption
+  labels:
+    {{- include "vgpu.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [namespaces, persistentvolumeclaims, persistentvolumes]
+    verbs: [list, watch]
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [list, watch]
+  - apiGroups: [resource.k8s.io]
+    resources: [deviceclasses, devicetaintrules, resourceclaims, resourceslices]
+    verbs: [list, watch]
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [create]
+  # The policy vgpu-manager-preemption restricts these writes.
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get, list, watch, patch]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [get, list, watch, patch, delete]
+  - apiGroups: [""]
+    resources: [pods/status]
+    verbs: [patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: vgpu-controller-preemption
+  labels:
+    {{- include "vgpu.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: vgpu-controller-preemption
+subjects:
+  - kind: ServiceAccount
+    name: vgpu-controller
+    namespace: {{ quote .Release.Namespace }}
+{{- end }}
