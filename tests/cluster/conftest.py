@@ -43,7 +43,7 @@ collect_ignore = ["test_preemption.py" if _RELEASE < "1.38" else "test_without_c
 # With `--dist loadgroup`, each of the four processes runs one group in this order, so a module follows the same modules in every
 # run. The groups take about equally long. A module that discards the shared installation follows those that keep it.
 # test_manual_examples comes first: the policies that other modules leave reject the short form, because no webhook runs.
-# test_all_components, test_crio and test_switching are in no group: they start clusters of their own, in a process that is free.
+# A module that starts a cluster of its own, such as test_crio, is in no group, and runs in a process that is free.
 _GROUPS = {
     "device-plugin": "gpu_owners every_kind_of_pod device_plugin mps resize admission claim_consumers cluster health idle "
     "slice_rules webhook_migration webhook_old_names_without_nodes webhook_warnings why_oracle mig_layouts "

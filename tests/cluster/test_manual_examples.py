@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+from functools import partial
 from pathlib import Path
 
 import yaml
@@ -11,6 +12,7 @@ from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import KubectlFailed, kubectl
 from vgpu_testkit.examples import Kind, examples
 
+_PRIORITY_CLASSES = "/apis/scheduling.k8s.io/v1/priorityclasses"
 _ADMIN_ACCESS = "resource.kubernetes.io/admin-access"
 
 
@@ -19,6 +21,11 @@ def test_every_manifest_of_the_manual_passes_a_server_side_dry_run(cluster: Clus
     request.addfinalizer(lambda: kubectl(cluster, "label", "namespace", "default", f"{_ADMIN_ACCESS}-"))
     misspelt = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "example"}, "date": {}}
     blocks, rejected = examples(Kind.MANIFESTS) | {"misspelt": [misspelt]}, {}
+    for documents in blocks.values():
+        for document in [document for document in documents if document["kind"] == "PriorityClass"]:  # a pod needs its class
+            documents.remove(document)
+            cluster.api.create(_PRIORITY_CLASSES, document)
+            request.addfinalizer(partial(cluster.api.delete, f"{_PRIORITY_CLASSES}/{document['metadata']['name']}"))
 
     for place, documents in blocks.items():
         for document in documents:

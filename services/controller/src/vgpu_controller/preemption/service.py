@@ -35,6 +35,7 @@ _DEVICES = "/apis/resource.k8s.io"
 _UNFINISHED = "status.phase!=Succeeded,status.phase!=Failed"
 _ROUND_S, _RETRY_S = 0.1, 1.0
 _MAX_SKEW_S = 2.0
+_MAX_EVENTS = 10_000
 
 
 class Preemption:
@@ -73,12 +74,14 @@ class _Term:
         self._pods.listeners.append(self._inventory.note_pod)
         self._nodes = VersionedWatchCache(api, "/api/v1/nodes", keep_node)
         self._nodes.listeners.append(self._inventory.note_node)
+        self._events = asyncio.Queue[tuple[Pod, str, str]](_MAX_EVENTS)
         self._offset_s = 0.0
         self._fault = Fault()
 
     async def serve(self) -> None:
         watches: dict[str, WatchCache[Any]] = {"pods": self._pods, "nodes": self._nodes, **await self._other_watches()}
-        async with run.background_tasks({name: watched.serve() for name, watched in watches.items()}):
+        tasks = {name: watched.serve() for name, watched in watches.items()}
+        async with run.background_tasks({**tasks, "events": self._write_events()}):
             for watched in watches.values():
                 await watched.wait_listed()
             _log.info("preemption is active")
@@ -88,7 +91,9 @@ class _Term:
                 for step in self._planner.plan_round():
                     # With an outdated cache, the victims may be wrong.
                     await (self._apply(step) if step and (is_current or isinstance(step, Release)) else asyncio.sleep(0))
-                await asyncio.sleep(max(_ROUND_S, min(time.thread_time() - began_s, _RETRY_S)))
+                # Behind a long queue of pods without a chance, the rounds take about a tenth of the time.
+                pause_s = (time.thread_time() - began_s) * (1 if self._inventory.holds else 10)
+                await asyncio.sleep(max(_ROUND_S, min(pause_s, _RETRY_S)))
 
     async def _other_watches(self) -> dict[str, WatchCache[Any]]:
         inventory, watch = self._inventory, partial[WatchCache[Any]](WatchCache, self._api)
@@ -142,7 +147,7 @@ class _Term:
                 case Preempt():
                     await self._preempt(step)
                 case Explain():
-                    await self._tell(step.pod, holds.REASON_NOT_PREEMPTING, f"it preempts no pod: {step.reason}")
+                    self._tell(step.pod, holds.REASON_NOT_PREEMPTING, f"it preempts no pod: {step.reason}")
                 case Release():
                     await self._release(step.node)
         except (ApiConflict, ApiNotFound):
@@ -180,11 +185,11 @@ class _Term:
                 self._victims.inc()
                 preemptor = f"{step.pod.namespace}/{step.pod.name}"
                 _log.info("pod preempted", pod=victim.name, namespace=victim.namespace, reason=f"for {preemptor}")
-                await self._tell(victim, holds.REASON_PREEMPTED, message)
+                self._tell(victim, holds.REASON_PREEMPTED, message)
                 await _catch_up(self._pods, deleted)
         self._planner.note_deleted(step.pod)
         count = f"{len(step.victims)} pod{'s' * (len(step.victims) > 1)}"
-        await self._tell(step.pod, holds.REASON_PREEMPTING, f"it preempts {count} of lower priority on node {step.node}")
+        self._tell(step.pod, holds.REASON_PREEMPTING, f"it preempts {count} of lower priority on node {step.node}")
 
     async def _is_deletable(self, victim: Pod) -> bool:
         try:
@@ -201,12 +206,17 @@ class _Term:
             self._planner.note_released(node, holds.held_since_s(taint))
             _log.info("node released", resource=f"node/{node}")
 
-    async def _tell(self, pod: Pod, reason: str, message: str) -> None:
-        """Creates an Event. A preemption does not depend on that."""
-        try:
-            await writes.create_event(self._api, pod, reason, message)
-        except (ApiUnavailable, ApiRejected) as exc:
-            self._note_fault(exc)
+    def _tell(self, pod: Pod, reason: str, message: str) -> None:
+        """Queues an Event, so that the Events of thousands of waiting pods delay no preemption."""
+        with suppress(asyncio.QueueFull):
+            self._events.put_nowait((pod, reason, message))
+
+    async def _write_events(self) -> None:
+        while True:
+            try:
+                await writes.create_event(self._api, *await self._events.get())
+            except (ApiUnavailable, ApiRejected) as exc:
+                self._note_fault(exc)
 
     def _note_fault(self, failure: Exception) -> None:
         if self._fault.begins(str(failure)):
