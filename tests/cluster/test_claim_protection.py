@@ -26,6 +26,7 @@ _ROLES = {"editor": "edit", "namespace-admin": "admin", "second-scheduler": "sys
 _FINALIZER = "resource.kubernetes.io/delete-protection"
 _DENIED = f"must keep the finalizer {_FINALIZER}; delete the pods in its status.reservedFor"
 _LOST = f"has lost the finalizer {_FINALIZER}"
+_RESERVED = "manager.nvidia.com/still-in-use"
 _REMOVAL = {"metadata": {"finalizers": None}}
 _SPEC = claim_spec(request("gpu", memory="1Gi", cores="10"))
 _WHOLE = {"name": "gpu", "exactly": {"deviceClassName": "gpu-manager"}}
@@ -79,6 +80,11 @@ def _unprepares(namespace: Namespace, *uids: str) -> list[str]:
     """Returns the outcomes of the Unprepare calls for these claims, from dra-plugin's log."""
     entries = namespace.vgpu.stack.dra.entries()
     return [entry["event"] for entry in entries if entry["event"].startswith("unprepare") and entry.get("claim_uid") in uids]
+
+
+def _reserved_devices(namespace: Namespace) -> list[str]:
+    devices = namespace.vgpu.devices()
+    return sorted(device["name"] for device in devices if any(taint["key"] == _RESERVED for taint in device.get("taints", ())))
 
 
 async def _let_exit(cluster: Cluster, container_id: str) -> None:
@@ -226,7 +232,12 @@ def test_gpus_of_force_deleted_pods_stay_reserved_until_they_exit(cluster: Clust
         wait_for_doctor(cluster, *(f"of pod slow-team/{name} is still running (PID " for name in specs), is_good=False)
         for name in neighbors:
             assert "slow-team" not in wait_for_why(cluster, name, "whose pod was deleted but is still running", "doctor")
-        namespace.run(pod(namespace.template(claim_spec(only(request("gpu", memory="30Gi", cores="10"), "minor == 1")))))
+        assert _reserved_devices(namespace) == ["gpu-1", "gpu-2", "vgpu-1", "vgpu-2"]
+        elsewhere = namespace.run(pod(namespace.template(claim_spec(only(_WHOLE, "minor in [2, 3]"))), Box(script=SLEEP)))
+        assert namespace.claim_of(elsewhere)["status"]["allocation"]["devices"]["results"][0]["device"] == "gpu-3"
+        rest = only(request("gpu", memory="30Gi", cores="10"), "minor == 1")
+        rest["exactly"]["tolerations"] = [{"key": _RESERVED, "operator": "Exists"}]
+        namespace.run(pod(namespace.template(claim_spec(rest))))
     finally:
         for container_id in (found for document in slow for found in container_ids(document)):
             asyncio.run(_let_exit(cluster, container_id))
@@ -235,6 +246,42 @@ def test_gpus_of_force_deleted_pods_stay_reserved_until_they_exit(cluster: Clust
     namespace.wait_running(*neighbors)
     wait_until(lambda: sum("no longer in use" in line for line in cluster.api.events("default")) >= 2, "both are reported")
     assert "slow-team" not in wait_for_doctor(cluster, is_good=False)
+    wait_until(lambda: _reserved_devices(namespace) == [], "the taints are removed")
+
+
+@pytest.mark.timeout(500)
+@pytest.mark.parametrize("asked", [_WHOLE, request("gpu", memory="45Gi", cores="10")], ids=["whole", "share"])
+def test_reapplied_pod_does_not_start_on_the_earlier_gpu(cluster: Cluster, namespace: Namespace, asked: dict) -> None:
+    api, spec = cluster.api, claim_spec(only(asked, "minor in [2, 3]"))
+    blocker = namespace.run(pod(namespace.template(claim_spec(only(_WHOLE, "minor == 2"))), Box(script=SLEEP)))
+    old = _run(cluster, "default", "solver", spec, script=_SLOW_TO_EXIT, grace_s=600)
+    namespace.delete(blocker)
+    wait_until(lambda: len(namespace.vgpu.claims()) == 1 and len(api.get(CLAIMS)["items"]) == 1, "GPU 2 is free")
+    document = pod({"resourceClaimName": "solver"}, Box(script=SLEEP)) | {"metadata": {"name": "solver"}}
+
+    try:
+        _kubectl(cluster, "delete", "pod", "solver", "--wait=false")
+        wait_until(lambda: any("Stopping" in line and "solver" in line for line in api.events("default")), "kubelet stops it")
+        _kubectl(cluster, "delete", "pod", "solver", "--force")
+        api.wait_for(f"{CLAIMS}/solver", lambda claim: "allocation" not in claim["status"])
+        namespace.create(document)
+        # If kubelet's reconciliation, once a minute, came in between, the pod waits for the Unprepare instead.
+        outcomes = ("is still prepared with", "is being unprepared")
+        wait_until(lambda: any(words in "".join(namespace.story("solver")[1:]) for words in outcomes), "the pod is stopped")
+
+        assert namespace.pod("solver")["status"]["phase"] == "Pending"
+        if outcomes[0] in "".join(namespace.story("solver")):
+            wait_for_why(cluster, "solver", "delete pod default/solver")
+            wait_for_doctor(cluster, "delete pod default/solver", is_good=False)
+            wait_until(lambda: _reserved_devices(namespace) == ["gpu-3", "vgpu-3"], "GPU 3 is tainted")
+    finally:
+        asyncio.run(_let_exit(cluster, *container_ids(old)))
+
+    namespace.delete("solver")
+    wait_until(lambda: not namespace.vgpu.claims() and not namespace.pods(), "the claim is unprepared", timeout_s=120)
+    namespace.run(document)
+    assert "nvidia2" in namespace.inside("solver", "/bin/sh", "-c", "echo /dev/nvidia*")
+    assert "delete pod" not in wait_for_doctor(cluster, is_good=False)
 
 
 def test_doctor_names_a_pod_whose_claim_an_administrator_released(cluster: Cluster, namespace: Namespace) -> None:

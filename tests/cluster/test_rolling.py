@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import signal
+import time
 import uuid
 
 import pytest
 
 from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.node.daemons import Daemon
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.burst import Burst
-from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
+from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd.vgpu_node import Slice, by_all_pids
 
@@ -49,9 +51,53 @@ def test_no_pod_is_stuck_and_no_slice_is_written_while_the_services_are_replaced
     assert list(namespace.slices_now(lasting).values()) == [Slice(memory_bytes=8 * GIB, cores_percent=30)]
     (pid,) = namespace.processes(lasting)
     wait_until(lambda: namespace.recorded(lasting) == by_all_pids([pid]), "the PID list holds the lasting process only")
-    sockets = [path.name for path in (vgpu.cluster.kubelet_root / "plugins/manager.nvidia.com").iterdir()]
-    assert sorted(sockets) == ["dra.sock", "next.sock"]
-    assert len(list((vgpu.cluster.kubelet_root / "plugins_registry").iterdir())) == 1
+    assert len(_registration_sockets(vgpu)) <= 2  # those of the last two pods
+
+
+def test_slices_stay_if_kubelet_reconnects_before_its_old_connection_ends(namespace: Namespace) -> None:
+    """kubelet then counts the endpoint as disconnected, and deletes the slices after 30 s unless it has another one."""
+    vgpu = namespace.vgpu
+    api, whole = vgpu.cluster.api, {"name": "gpu", "exactly": {"deviceClassName": "gpu-manager"}}
+    first, second = (namespace.claim(claim_spec(whole)) for _ in range(2))
+    namespace.run(pod(first, Box(script=SLEEP)))
+    # With the same GPU, the second claim's Prepare waits for ten seconds, and keeps kubelet's connection open.
+    allocation = api.get(f"{CLAIMS}/{first['resourceClaimName']}")["status"]["allocation"]
+    api.patch(f"{CLAIMS}/{second['resourceClaimName']}/status", {"status": {"allocation": allocation}})
+    earlier = len(_writes_of_slices(vgpu))
+    old = vgpu.stack.dra.succeed(VGPU_POD_UID=str(uuid.uuid4()))
+    asyncio.run(vgpu.stack.dra.stands_by())
+    stops = _count_stops(old)
+    namespace.create(pod(second, Box(script=SLEEP)))
+    checkpoint = vgpu.cluster.kubelet_root / "dra_manager_state"
+    wait_until(lambda: second["resourceClaimName"] in checkpoint.read_text(), "kubelet calls Prepare")
+
+    try:
+        old.process.send_signal(signal.SIGTERM)
+        wait_until(lambda: _count_stops(old) > stops, "the old instance drains")
+        time.sleep(0.1)  # real time: within its drain of 0.5 s, after the GOAWAY
+        old.process.send_signal(signal.SIGSTOP)
+        time.sleep(7)  # real time: as on a busy node, while kubelet reconnects for its health stream
+    finally:
+        old.process.send_signal(signal.SIGCONT)
+    old.end(signal.SIGTERM)
+
+    def wipes() -> list[Object]:
+        return [write for write in _writes_of_slices(vgpu)[earlier:] if write["verb"] == "deletecollection"]
+
+    own = vgpu.stack.dra.environment["VGPU_POD_UID"]
+    services = vgpu.cluster.kubelet_root / "plugins/manager.nvidia.com"
+    is_retired = lambda: {path.name for path in services.iterdir()} == {f"dra-{own}.sock", "next.sock"}  # noqa: E731
+    wait_until(lambda: bool(wipes()) or is_retired(), "the inherited sockets are retired", timeout_s=120)
+    assert wipes() == []
+    namespace.run(pod(namespace.template(claim_spec(request("gpu", memory="8Gi", cores="30")))))
+
+
+def _count_stops(daemon: Daemon) -> int:
+    return sum(entry["event"] == "stopping" for entry in daemon.entries())
+
+
+def _registration_sockets(vgpu: VgpuCluster) -> list[str]:
+    return [path.name for path in (vgpu.cluster.kubelet_root / "plugins_registry").iterdir()]
 
 
 def _writes_of_slices(vgpu: VgpuCluster) -> list[Object]:
