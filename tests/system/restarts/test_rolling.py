@@ -60,7 +60,11 @@ async def test_no_claim_is_lost_and_kubelet_always_finds_the_driver_while_pods_s
     assert trees.stamps(bench.claim_dir(_LASTING)) == lasting
     await bench.ensure(_LASTING, _CONTAINER)
     left = [path.name for folder in ("plugins/*/*", "plugins_registry/*") for path in bench.node.kubelet_dir.glob(folder)]
-    assert sorted(left) == [f"dra-{_pod_uid(0)}.sock", "manager.nvidia.com-d_eIT1rWCPo-reg.sock", "next.sock"]
+    assert sorted(name for name in left if not name.endswith("-reg.sock")) == [
+        *(f"dra-{_pod_uid(turn)}.sock" for turn in (_ROLLS - 1, _ROLLS)),  # the inherited one stays for a minute
+        "next.sock",
+    ]
+    assert len(left) == 5
     assert sorted(path.name for path in bench.node.run_dir.glob("debug/*")) == ["dra.sock", "registry.sock"]
 
 
@@ -111,8 +115,8 @@ async def _roll(bench: DraBench, pod_uid: str, end: signal.Signals) -> None:
     finally:
         await asyncio.to_thread(predecessor.end, end)
     await bench.serving()
-    assert len(kubelet.registrations) == 1
-    assert kubelet.connected_endpoints(DRIVER) == (str(bench.node.kubelet_dir / f"plugins/{DRIVER}/dra-{_pod_uid(0)}.sock"),)
+    own = str(bench.node.kubelet_dir / f"plugins/{DRIVER}/dra-{pod_uid}.sock")
+    await kubelet.until(lambda: kubelet.connected_endpoints(DRIVER)[:1] == (own,))
 
 
 async def _keep_nri_alive(bench: DraBench, over: asyncio.Event) -> None:

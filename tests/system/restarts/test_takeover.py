@@ -8,6 +8,8 @@ import signal
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from vgpu_daemon import sockets
 from vgpu_simulator.kubelet.values import Accepted
 from vgpu_simulator.node.manifests import Manifest, whole
@@ -58,9 +60,11 @@ async def test_second_instance_is_ready_while_it_waits_and_takes_over_when_the_f
         first.kill()
 
 
-async def test_instance_of_another_pod_goes_on_with_the_sockets_of_the_first(bench: DraBench) -> None:
-    """kubelet stays registered. Were it to register the second anew, calls would fail for a second or two."""
+@pytest.mark.parametrize("retires", [True, False], ids=["later", "stopped before"])
+async def test_instance_of_another_pod_replaces_the_inherited_sockets_with_its_own(bench: DraBench, retires: bool) -> None:
+    """Without the inherited ones, calls would fail for a second or two. Without its own, kubelet may count it as disconnected."""
     CLAIM.write(bench.claims)
+    bench.dra.timers[timers.RETIRE_SOCKETS] = timers.NEVER_S
     first, second = _of_pod(bench.dra, ONE_POD), _of_pod(bench.dra, ANOTHER_POD)
     bench.dra = first
     await bench.start()
@@ -76,9 +80,14 @@ async def test_instance_of_another_pod_goes_on_with_the_sockets_of_the_first(ben
         bench.dra = second
         await bench.serving()
 
-        assert kubelet.connected_endpoints(DRIVER) == (_service(bench, ONE_POD),)
+        both = (_service(bench, ANOTHER_POD), _service(bench, ONE_POD))
+        await kubelet.until(lambda: kubelet.connected_endpoints(DRIVER) == both)
         assert await bench.prepare(CLAIM) == devices
-        assert len(kubelet.registrations) == 1
+        if retires:
+            await second.set_timers({timers.RETIRE_SOCKETS: 0})
+            await kubelet.until(lambda: kubelet.connected_endpoints(DRIVER) == both[:1])
+            assert await bench.prepare(CLAIM) == devices
+        assert sum(isinstance(outcome, Accepted) for outcome in kubelet.registrations) == 2
         assert second.stop() == 0
         assert list(bench.node.kubelet_dir.glob("plugins*/**/*.sock")) == []
     finally:

@@ -31,6 +31,7 @@ NRI_HOOK = "vgpu_nri.hook_rules:LONGEST_HOOK_S"
 RELAYED_EVENTS_DEADLINE = "vgpu_gpus.setup.file:_LISTENER_TIMEOUT_S"
 MONITOR_SOURCE_DEADLINE = "vgpu_monitor.sources.source:READ_TIMEOUT_S"
 PID_REFRESH = "vgpu_registry.pid_refresher:PERIOD_S"
+RETIRE_SOCKETS = "vgpu_dra.kubelet.sockets:RETIRE_S"
 OVERRUN_POLL = "vgpu_dra.overruns.watch:POLL_S"
 
 _DEADLINES = (
@@ -48,6 +49,7 @@ _DEADLINES = (
     "vgpu_device.kubelet.resource_socket:_STREAM_S",
     "vgpu_device.app:_FIRST_INVENTORY_S",
     "vgpu_dra.claims.hardware.sharing:_TIMEOUT_S",
+    "vgpu_dra.claims.pod_tracker:FETCH_S",
     "vgpu_dra.claims.upkeep:Housekeeping.serve.every_s",
     "vgpu_dra.partitions.pod_resources_client:_LIST_TIMEOUT_S",
     "vgpu_dra.partitions.pod_resources_client:PAUSE_S",

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
 import structlog
@@ -30,6 +30,8 @@ _POLL_S = 1.0
 # successor will serve. kubelet retries it.
 _HANDOVER_DRAIN_S = 0.5
 _REGISTRATION_TIMEOUT_S = 30.0  # after a failed registration kubelet may never try the socket again (kubernetes#133725)
+# How long inherited sockets stay after kubelet has registered our own. A call of kubelet takes at most 45 s.
+RETIRE_S = 60.0
 _LIMITS = PeerLimits(max_message_bytes=4 << 20)
 
 
@@ -62,6 +64,12 @@ class KubeletSockets:
     If kubelet had registered the previous dra-plugin, this instance reuses its sockets. kubelet then only sees its connection
     close, and its calls queue in the socket until they are served here. With new sockets, kubelet would lose this driver for a
     second or two, and would retry the pods started in that gap only after ten seconds or more.
+
+    But kubelet has one flag per endpoint for whether it is connected. If the old connection ends after the new one has begun, the
+    flag stays false, and kubelet deletes the ResourceSlices 30 s later. So the instance of a new pod also registers its own
+    sockets, and then retires the inherited ones.
+
+    Source: kubelet pkg/kubelet/cm/dra/plugin/dra_plugin_manager.go (HandleConn, usable).
     """
 
     def __init__(
@@ -82,6 +90,7 @@ class KubeletSockets:
         )
         self.registration.on_registered = self._leave_open
         self._pair: tuple[_ServedSocket, ...] = ()
+        self._retiring: tuple[_ServedSocket, ...] = ()
         self._published_at_s = 0.0
 
     def conflicting_driver_socket(self) -> Path | None:
@@ -89,7 +98,8 @@ class KubeletSockets:
 
         Call it only with the writer lock: then no other dra-plugin has a socket for kubelet.
         """
-        registration_paths = (pair.registration for pair in self._paths.predecessors())
+        served = {retiring.path for retiring in self._retiring}
+        registration_paths = (pair.registration for pair in self._paths.predecessors() if pair.registration not in served)
         return next((path for path in registration_paths if path.is_socket() and not sockets.is_dead(path)), None)
 
     async def serve(self, stop: asyncio.Event, *, drain_s: float, has_successor: Callable[[], bool]) -> None:
@@ -113,20 +123,33 @@ class KubeletSockets:
                 self._pair = service, registration
                 if self.registration.registered_at_s is not None:  # kubelet does not register a recreated socket again
                     self._leave_open()
+                    if self._clock() - self.registration.registered_at_s >= RETIRE_S:
+                        await self._retire(drain_s)
         finally:
-            _log.info("stopping", has_successor=has_successor())
-            if has_successor():
-                drain_s = _HANDOVER_DRAIN_S
-            else:
+            await self._stop((*self._retiring, service, registration), drain_s, has_successor)
+
+    async def _stop(self, served: Sequence[_ServedSocket], drain_s: float, has_successor: Callable[[], bool]) -> None:
+        """Drains pairs of a service socket and its registration socket."""
+        _log.info("stopping", has_successor=has_successor())
+        if has_successor():
+            drain_s = _HANDOVER_DRAIN_S
+        else:
+            for registration in served[1::2]:
                 registration.withdraw()  # tells kubelet to send no more calls
-            await registration.stop(drain_s)
-            await service.stop(drain_s)
-            if not has_successor():  # the successor may have exited in the meantime
-                registration.withdraw()
-                service.withdraw()
+        for listening in (*served[1::2], *served[::2]):
+            await listening.stop(drain_s)
+        if not has_successor():  # the successor may have exited in the meantime
+            for listening in reversed(served):
+                listening.withdraw()
+
+    async def _retire(self, drain_s: float) -> None:
+        for retiring in reversed(self._retiring):
+            retiring.withdraw()
+            await retiring.stop(drain_s)
+        self._retiring = ()
 
     def _take_over(self) -> tuple[_ServedSocket, _ServedSocket] | None:
-        """Serves the sockets of a predecessor that kubelet has registered. None if it left none, or one was removed."""
+        """Serves the sockets of a predecessor that kubelet has registered. Returns them if they have our own names."""
         inherited = self._paths.inherited_from(self._left_open.current())
         if inherited is None:
             return None
@@ -135,11 +158,23 @@ class KubeletSockets:
             # Close the remaining socket of the pair, so that it is removed as stale.
             self._left_open.forget({str(inherited.service), str(inherited.registration)}.__contains__)
             return None
-        self._paths = inherited
-        self.registration.take_over(str(inherited.service))
-        return _ServedSocket(self._services, inherited.service, service), _ServedSocket(
-            [self.registration], inherited.registration, registration
+        self._forget_except({inherited.service, inherited.registration})
+        registrar = self.registration
+        if inherited != self._paths:
+            registrar.refusal = ""
+            registrar = RegistrationService(endpoint="", further_services=health_service.VERSIONS, clock=self._clock)
+        registrar.take_over(str(inherited.service))
+        pair = (
+            _ServedSocket(self._services, inherited.service, service),
+            _ServedSocket([registrar], inherited.registration, registration),
         )
+        self._retiring = () if inherited == self._paths else pair
+        return None if self._retiring else pair
+
+    def _forget_except(self, kept: Collection[Path]) -> None:
+        """Makes sure that the next dra-plugin inherits no other sockets for kubelet."""
+        directories = {path.parent for path in kept}
+        self._left_open.forget(lambda name: Path(name).parent in directories and Path(name) not in kept)
 
     def _publish_new(self) -> tuple[_ServedSocket, _ServedSocket]:
         service = self._publish(self._services, self._paths.service)
@@ -151,6 +186,8 @@ class KubeletSockets:
         """Makes the sockets available to the next dra-plugin, now that kubelet has registered them."""
         for served in self._pair:
             self._left_open.leave(served.path, served.listener)
+        if self._retiring:
+            self._forget_except({served.path for served in self._pair})
 
     def _remove_stale(self) -> None:
         """Removes the stale sockets of dra-plugins that were killed. kubelet would keep dialing them.
