@@ -25,7 +25,7 @@ from vgpu_simulator.kubelet.pod_resources import KubeletPod
 from vgpu_simulator.kubelet.values import Claim
 from vgpu_simulator.node.daemons import Daemon, StackPaths, make_stack
 from vgpu_simulator.node.folders import build_node
-from vgpu_simulator.node.manifests import Manifest, Share
+from vgpu_simulator.node.manifests import Manifest, PodManifest, Share
 from vgpu_simulator.pods import ContainerSpec, Pod, PodSpec
 from vgpu_state import container_abi
 from vgpu_state.layout import SOCKET, Layout
@@ -106,7 +106,8 @@ class BenchmarkNode:
         number = self._drawn
         self._drawn += 1
         share = Share(request="gpu", device=f"vgpu-{number % GPUS}", cores="1", memory="1Gi")
-        claim = Manifest(name=f"claim-{number}", shares=(share,), pool=NODE)
+        name = f"claim-{number}"
+        claim = Manifest(name=name, shares=(share,), pool=NODE, reserved_for=(PodManifest(name=name),))
         self.api.claims.put(claim.document())
         return claim
 
@@ -120,7 +121,7 @@ class BenchmarkNode:
 
     async def create(self, claim: Manifest) -> Workload:
         """Creates a container that uses all requests of the claim, in a pod of its own. It does not start the container."""
-        pod = new_pod(claim.name)
+        pod = Pod(id=secrets.token_hex(32), spec=PodSpec(name=claim.name, namespace="research", uid=claim.reserved_for[0].uid))
         spec = ContainerSpec(env=ENV, cdi_devices=tuple(self.kubelet.container_cdi_ids(claim.uid, None)))
         return Workload(claim=claim, pod=pod, container=await self.runtime.create(pod, spec))
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -13,9 +14,11 @@ from structlog.testing import capture_logs
 from vgpu_daemon.workers import BackgroundJob
 from vgpu_dra.claims.upkeep import Housekeeping
 from vgpu_dra.tree.files import ClaimsTree
+from vgpu_gpus.driver.catalog import WHOLE_DRIVER
 from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.claims import Binding, PodRef
 from vgpu_state.errors import StorageFailed
+from vgpu_state.ids import ClaimUid
 from vgpu_testkit.dra.tree import ALLOCATION, DraTree
 
 
@@ -119,3 +122,41 @@ async def test_cdi_file_that_cannot_be_restored_is_logged_once(node: DraTree, fa
 
     assert [line["event"] for line in lines] == ["cannot restore claim files"]
     assert node.snapshot() == before
+
+
+def _prepare_three_on_one_gpu(node: DraTree) -> list[ClaimUid]:
+    uids = [ClaimUid(f"{number:08d}-8f0a-4f57-9d0e-6a6d1b2c7e10") for number in range(3)]
+    small = replace(ALLOCATION.results[0], cores_percent=10, memory_bytes=1 << 30)
+    for uid in uids:
+        node.claims.prepare(replace(ALLOCATION, claim=replace(ALLOCATION.claim, uid=uid), results=(small,)), asked_at_s=1000.0)
+    return uids
+
+
+def test_idle_round_builds_one_spec_per_gpu_and_still_restores_every_record(
+    node: DraTree, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    uids, keeper, built = _prepare_three_on_one_gpu(node), housekeeping(node), []
+    keeper._restore()
+    claim_spec = node.node.claim_spec
+    monkeypatch.setattr(node.node, "claim_spec", lambda record, gpus: built.append(record.claim.uid) or claim_spec(record, gpus))
+
+    for _ in uids:
+        keeper._restore()
+    assert sorted(built) == uids
+
+    for _ in uids:
+        Path(node.agent.record(uids[1])).unlink()
+        keeper._restore()
+        assert Path(node.agent.record(uids[1])).exists()
+
+
+def test_changed_device_nodes_reach_all_shares_of_a_gpu_in_one_round(node: DraTree) -> None:
+    _prepare_three_on_one_gpu(node)
+    node.node.rules = replace(node.node.rules, share_capabilities=WHOLE_DRIVER)
+    keeper = housekeeping(node)
+    keeper._restore()
+
+    (node.dev_root / "nvidia-modeset").touch()
+    keeper._restore()
+
+    assert cdi_file(node).read_text().count('"path":"/dev/nvidia-modeset"') == 3

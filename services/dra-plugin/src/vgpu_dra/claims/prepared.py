@@ -195,15 +195,26 @@ class PreparedClaims:
 
         Returns whether anything was written. The limits of a partition with a live holder stay as they are.
         """
+
+        def restore(record: ClaimRecord, inventory: Inventory) -> bool:
+            self._node.check_enforceable(record)  # the CDI file would name a library that is not there
+            return self._writer.restore(record, inventory)
+
+        return self._restore(uid, restore)
+
+    def restore_own_files(self, uid: ClaimUid) -> bool:
+        """Does the same without the CDI file and the devices, which is much cheaper."""
+        return self._restore(uid, self._writer.restore_own_files)
+
+    def _restore(self, uid: ClaimUid, restore: Callable[[ClaimRecord, Inventory], bool]) -> bool:
         with self.extensions.locked(uid):
             record = self._ledger.records.get(uid)
             if record is None or record.state is not claims.ClaimState.PREPARED:
                 return False
-            self._node.check_enforceable(record)  # the CDI file would name a library that is not there
             inventory = self._node.inventory()
             if record.is_stale and not all(map(inventory.has_same_device, record.results)):
                 return False  # kubelet's next Prepare writes the files for the current devices
-            has_restored = self._writer.restore(record, inventory) | self._holders.users.save_pods(uid)
+            has_restored = restore(record, inventory) | self._holders.users.save_pods(uid)
             self.extensions.repair(uid)
             return has_restored
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 
 import structlog
 
@@ -14,7 +14,7 @@ from vgpu_dra.claims.prepared import PreparedClaims
 from vgpu_dra.partitions.driver_limits.cgroups import DriverLimits
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
-from vgpu_state.claims import Binding, PodRef
+from vgpu_state.claims import Binding, ClaimRecord, Enforcement, PodRef
 from vgpu_state.errors import StorageFailed, VgpuError
 from vgpu_state.ids import ClaimUid
 
@@ -50,6 +50,8 @@ class Housekeeping:
         self._limiting = BackgroundJob("driver limits", self._restore_driver_limits)
         self._is_limiting_due = False
         self._to_retry: list[ClaimUid] = []
+        self._is_full_check_due = True
+        self._round = 0
 
     def empty_trash_soon(self) -> None:
         """Starts to empty the trash, and returns at once."""
@@ -61,6 +63,10 @@ class Housekeeping:
 
         Needed after a reboot, which empties the CDI directory, and after a driver update, which changes the files to mount.
         """
+        self._is_full_check_due = True
+        self._restore_soon()
+
+    def _restore_soon(self) -> None:
         self._restoring.ask()
         if self._driver_limits is not None:
             self._is_limiting_due = True
@@ -71,7 +77,7 @@ class Housekeeping:
         async with run.background_tasks({} if self._driver_limits is None else {"driver limits": self._poll_driver_limits()}):
             while True:
                 await asyncio.sleep(every_s)
-                self.restore_specs_soon()
+                self._restore_soon()
 
     async def _poll_driver_limits(self) -> None:
         while True:
@@ -113,13 +119,29 @@ class Housekeeping:
             self._release_fault.end()
 
     def _restore(self) -> None:
+        """Restores all claims. If the CDI devices of one are current, so are those of its group. Each round begins elsewhere."""
         self._release_orphans()
+        is_full, self._is_full_check_due = self._is_full_check_due or any(self._restore_faults), False
+        self._round += 1
+        records = list(self._ledger.records.values())
+        first = 0 if is_full else self._round % (len(records) or 1)
+        is_current: dict[Hashable, bool] = {}
         faults: dict[ClaimUid, str] = {}
-        for uid in list(self._ledger.records):
+        for record in (*records[first:], *records[:first]):
+            uid, group = record.claim.uid, record.claim.uid if is_full else self._spec_group(record)
             try:
-                if self._claims.restore_spec(uid):
-                    _log.info("claim files restored", claim_uid=uid)
+                has_restored = (self._claims.restore_own_files if is_current.get(group) else self._claims.restore_spec)(uid)
             except VgpuError as exc:
-                faults[uid] = str(exc)
+                faults[uid], has_restored = str(exc), False
+            is_current.setdefault(group, not has_restored and uid not in faults)
+            if has_restored:
+                _log.info("claim files restored", claim_uid=uid)
         for uid, reason in self._restore_faults.replace(faults).items():
             _log.error("cannot restore claim files", claim_uid=uid, reason=reason)
+
+    def _spec_group(self, record: ClaimRecord) -> Hashable:
+        """Returns a value that is equal for shares whose CDI devices are in one file, and depend on the same driver files."""
+        is_share = len(record.vgpus) == len(record.results) and record.enforcement is not Enforcement.DRIVER
+        if not is_share or record.is_stale or not self._trash.has_shared_spec(record.claim.uid):
+            return record.claim.uid
+        return record.state, record.enforcement, record.eager is None, *(result.device for result in record.results)

@@ -90,6 +90,12 @@ class ClaimWriter:
         self.files.open_registrations(uid, self.ledger.partitions(uid))
         return has_restored
 
+    def restore_own_files(self, record: ClaimRecord, inventory: Inventory) -> bool:
+        """Restores only the files in the claim's directory. Returns whether it wrote."""
+        has_restored = self.files.restore_record(record) | self.eager.restore(record, self.eager.limits(record, inventory))
+        self.files.open_registrations(record.claim.uid, self.ledger.partitions(record.claim.uid))
+        return has_restored
+
     def release(self, uid: ClaimUid) -> None:
         """Undoes what was set up on the claim's devices. The record stays, so they are occupied until this has succeeded."""
         record = self.ledger.records.get(uid)

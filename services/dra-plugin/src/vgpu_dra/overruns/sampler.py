@@ -24,24 +24,32 @@ class Sampler:
         self._procfs = procfs
         self._last: dict[GpuUuid, Mapping[int, ContainerCgroup]] = {}
 
-    def sample(self, gpu: Gpu) -> Sample:
+    def sample(self, gpu: Gpu, *, trusted: Sample | None = None) -> Sample:
         """Returns the GPU's usage now.
 
         A PID can be reused at any time, so a process counts only if it is in the same container before and after NVML's answer.
         The last sample serves as "before". NVML is queried twice only if that lacks a process.
+        A process that has the same memory as in `trusted` is not located again.
 
         Raises:
             NotReady: NVML failed or timed out.
         """
         before = self._last.pop(gpu.uuid, {})
         memory = self._read_memory(gpu.uuid)
-        after = self._locate(memory.bytes_by_pid)
-        if any(before.get(pid) != place for pid, place in after.items()):
+        unchanged = {} if trusted is None else _unchanged(trusted, memory)
+        after = unchanged | self._locate(memory.bytes_by_pid.keys() - unchanged.keys())
+        if not after.items() <= before.items():
             before, memory = after, self._read_memory(gpu.uuid)
             after = self._locate(memory.bytes_by_pid)
         self._last[gpu.uuid] = after
-        return Sample(gpu=gpu, memory=memory, containers={pid: place for pid, place in after.items() if before.get(pid) == place})
+        containers = {pid: place for pid, place in after.items() if (pid, place) in before.items()}
+        return Sample(gpu=gpu, memory=memory, containers=containers)
 
     def _locate(self, pids: Iterable[int]) -> dict[int, ContainerCgroup]:
         places = {pid: self._procfs.locate(pid) for pid in pids}
         return {pid: place for pid, place in places.items() if isinstance(place, ContainerCgroup) and place.container_id}
+
+
+def _unchanged(earlier: Sample, memory: GpuMemory) -> dict[int, ContainerCgroup]:
+    sizes = memory.bytes_by_pid.items()
+    return {pid: place for pid, place in earlier.containers.items() if (pid, earlier.memory.bytes_by_pid[pid]) in sizes}

@@ -18,7 +18,7 @@ from vgpu_dra.metrics import Metrics
 from vgpu_dra.overruns.policy import shares
 from vgpu_dra.overruns.policy.detection import Detector, Offender, Stop
 from vgpu_dra.overruns.policy.reports import Reports
-from vgpu_dra.overruns.policy.shares import GpuUsage, NodeClaims, Sample
+from vgpu_dra.overruns.policy.shares import GpuUsage, NodeClaims, NodeLimits, Sample
 from vgpu_dra.overruns.sampler import Sampler
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.tree.ledger import Ledger
@@ -56,6 +56,8 @@ class OverrunWatch:
         self._metrics = metrics
         self._kill = kill
         self._workers = Workers()  # its own, so that a slow NVML delays no Prepare
+        self._limits: NodeLimits | None = None
+        self._within_limits: dict[GpuUuid, Sample] = {}  # of the last poll
         self._detector = Detector()
         self._reports = Reports()
         self._unreadable: Faults[GpuUuid] = Faults()
@@ -102,7 +104,16 @@ class OverrunWatch:
             ratios=self._node.rules.ratios,
             has_quarantined=bool(self._ledger.quarantined),
         )
-        return shares.measure(samples, claims)
+        if self._limits is None or self._limits.claims != claims:
+            self._limits = NodeLimits(claims)
+        usages = list(map(self._limits.measure, samples))
+        # Reading /proc is most of a poll's work. It is repeated for all processes only to confirm an excess.
+        self._within_limits = {
+            sample.gpu.uuid: sample
+            for sample, usage in zip(samples, usages, strict=True)
+            if not any(share.excess_bytes for share in usage.shares)
+        }
+        return usages
 
     def _sample(self) -> list[Sample]:
         try:
@@ -113,7 +124,7 @@ class OverrunWatch:
         samples, faults = [], {}
         for gpu in (gpu for gpu in inventory.gpus if gpu.uuid in wanted):
             try:
-                samples.append(sample := self._sampler.sample(gpu))
+                samples.append(sample := self._sampler.sample(gpu, trusted=self._within_limits.get(gpu.uuid)))
             except NotReady as exc:
                 faults[gpu.uuid] = str(exc)
             else:

@@ -62,6 +62,7 @@ class NodeDevices:
         self._runtime = Runtime()
         self._offer_beside: Callable[[Collection[DeviceName]], PublishedDevices] | None = None
         self._offered: PublishedDevices | None = None
+        self._used: Collection[DeviceName] = ()  # that `_offered` is known to be current for
         self.retirement = PlacementRetirement()
         self.mig_fault = Fault()
         self._mig_layout = ""
@@ -98,14 +99,19 @@ class NodeDevices:
             return other_stacks.with_blocked_resources(planned, self._stacks) if features.has_taints else planned
 
         self._offer_beside = offer_beside
-        self._offered = offer_beside(self._view.used())
+        self._used = frozenset(self._view.used())
+        self._offered = offer_beside(self._used)
         self.retirement.note(self._offered)
         self._report_unpublished(inventory, self._offered)
         return self._offered
 
     def is_outdated(self) -> bool:
         """Returns whether the devices to publish have changed since `devices`, because claims were prepared or unprepared."""
-        return self._offer_beside is not None and self._offer_beside(self._view.used()) != self._offered
+        if self._offer_beside is None or (used := frozenset(self._view.used())) == self._used:
+            return False
+        if self._offer_beside(used) == self._offered:
+            self._used = used
+        return self._used != used
 
     def note_plugin_devices(self, devices: Mapping[str, Collection[str]]) -> None:
         """Records the devices that pods currently have from device plugins, by resource."""

@@ -137,6 +137,10 @@ class ClaimsTree:
         """Writes the claim's CDI devices if they are missing or differ. Returns whether they were written."""
         return self._specs.write(uid, spec)
 
+    def has_shared_spec(self, uid: ClaimUid) -> bool:
+        """Returns whether the claim's CDI devices were last written to a shared spec. Does no I/O."""
+        return self._specs.is_shared(uid)
+
     def remove_claim(self, uid: ClaimUid) -> None:
         """Removes the claim's CDI devices and moves its directory to the trash."""
         self._specs.remove(uid)

@@ -45,6 +45,10 @@ class SpecFiles:
         with self._lock:
             return {uid for spec in self._shared.values() for uid in spec.devices}
 
+    def is_shared(self, uid: ClaimUid) -> bool:
+        """Returns whether the claim's devices were last written to a shared spec."""
+        return any(uid in spec.devices for spec in self._shared.values())
+
     def write(self, uid: ClaimUid, spec: ClaimSpec | bytes) -> bool:
         """Writes the claim's devices if they are missing or differ. Returns whether it did. A `bytes` spec gets its own file."""
         if isinstance(spec, bytes):

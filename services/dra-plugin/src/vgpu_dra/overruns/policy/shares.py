@@ -97,26 +97,43 @@ class _Partition:
     is_eager: bool
 
 
+_Limited = tuple[_Partition, tuple[int, int]]  # with the result of `_limits`
+
+
 def shared_gpus(records: Iterable[ClaimRecord]) -> set[GpuUuid]:
     """Returns the GPUs that have a share."""
     return {share.gpu_uuid for record in records for share in record.vgpus if share.occupies}
 
 
-def measure(samples: Iterable[Sample], claims: NodeClaims) -> list[GpuUsage]:
-    """Returns the usage of each sampled GPU. Processes of containers without a share of that GPU are ignored."""
-    partitions: defaultdict[GpuUuid, list[_Partition]] = defaultdict(list)
-    for partition in (*_lazy_partitions(claims), *_eager_partitions(claims)):
-        for gpu_uuid in {share.gpu_uuid for granted in partition.granted for share in granted.shares}:
-            partitions[gpu_uuid].append(partition)
-    return [
-        GpuUsage(
-            gpu=sample.gpu,
-            shares=tuple(_share_usages(sample, partitions[sample.gpu.uuid], claims.ratios)),
-            unallocated_bytes=_unallocated_bytes(sample.gpu, claims),
+class NodeLimits:
+    """The limits of all containers under one state of the claims. It computes each GPU's once, for any number of polls."""
+
+    def __init__(self, claims: NodeClaims) -> None:
+        self.claims = claims
+        self._partitions: defaultdict[GpuUuid, list[_Partition]] = defaultdict(list)
+        for partition in (*_lazy_partitions(claims), *_eager_partitions(claims)):
+            for gpu_uuid in {share.gpu_uuid for granted in partition.granted for share in granted.shares}:
+                self._partitions[gpu_uuid].append(partition)
+        self._by_gpu: dict[Gpu, tuple[list[_Limited], int]] = {}
+
+    def measure(self, sample: Sample) -> GpuUsage:
+        """Returns the usage of the sampled GPU. Processes of containers without a share of that GPU are ignored."""
+        gpu, claims = sample.gpu, self.claims
+        if gpu not in self._by_gpu:
+            limited = [(partition, _limits(gpu, partition.granted, claims.ratios)) for partition in self._partitions[gpu.uuid]]
+            self._by_gpu[gpu] = limited, _unallocated_bytes(gpu, claims)
+        limited, unallocated_bytes = self._by_gpu[gpu]
+        return GpuUsage(
+            gpu=gpu,
+            shares=tuple(_share_usages(sample, limited, claims.ratios)),
+            unallocated_bytes=unallocated_bytes,
             is_certain=_is_consistent(sample) and not claims.has_quarantined,
         )
-        for sample in samples
-    ]
+
+
+def measure(samples: Iterable[Sample], claims: NodeClaims) -> list[GpuUsage]:
+    """Returns the usage of each sampled GPU, for a single poll."""
+    return list(map(NodeLimits(claims).measure, samples))
 
 
 def _lazy_partitions(claims: NodeClaims) -> Iterator[_Partition]:
@@ -150,17 +167,16 @@ def _eager_partitions(claims: NodeClaims) -> Iterator[_Partition]:
             )
 
 
-def _share_usages(sample: Sample, partitions: Iterable[_Partition], ratios: Ratios) -> Iterator[ShareUsage]:
+def _share_usages(sample: Sample, partitions: Iterable[_Limited], ratios: Ratios) -> Iterator[ShareUsage]:
     processes: defaultdict[tuple[PodUid, RuntimeId | None], _Processes] = defaultdict(list)
     for pid, place in sample.containers.items():
         processes[place.pod_uid, place.container_id].append(sample.memory.bytes_by_pid[pid])
     # An eager partition's binding can name a container that has exited: its successor is recorded only if it registers.
     unregistered: defaultdict[PodRef, list[_Partition]] = defaultdict(list)
-    for partition in partitions:
+    for partition, (share_bytes, resident_bytes) in partitions:
         binding = partition.binding
         own = [] if binding is None else processes.pop((binding.pod.uid, binding.runtime_id), [])
         if binding is not None and (own or not partition.is_eager):
-            share_bytes, resident_bytes = _limits(sample.gpu, partition.granted, ratios)
             yield ShareUsage(
                 pod=binding.pod,
                 container=binding.container,
