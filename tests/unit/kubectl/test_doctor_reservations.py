@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from vgpu_kubectl.commands.doctor import doctor
-from vgpu_testkit.kubectl.documents import claim
+from vgpu_testkit.kubectl.documents import claim, our_pod
 from vgpu_testkit.kubectl.in_process import json_output
 from vgpu_testkit.messages import Mentions
 
@@ -56,6 +56,35 @@ def test_only_claims_that_are_still_reserved_are_named(terminal):
 
     assert [finding["said"] for finding in findings(terminal, "research/")] == [
         f"on node-a, claim research/again (uid-again) {IN_USE}"
+    ]
+
+
+def test_warning_of_an_earlier_dra_plugin_is_dropped(terminal):
+    """Release 0.4.0 does not store the state, so its successor cannot report the end."""
+    plugin, started = our_pod("dra-plugin", node="node-a", port=9401), event("", "", age_s=90)["lastTimestamp"]
+    plugin["status"]["containerStatuses"] = [{"name": "dra-plugin", "state": {"running": {"startedAt": started}}}]
+    terminal.objects["pods"] = [plugin]
+    terminal.objects["events"] = [event("before", IN_USE, age_s=120), event("after", IN_USE, age_s=60)]
+
+    assert [finding["said"] for finding in findings(terminal, "research/")] == [Mentions("research/after")]
+
+
+def test_stale_allocation_is_named_until_its_end(terminal):
+    stale = {"reason": "VgpuStaleAllocation"}
+    end = event("ended", RELEASED, age_s=5) | stale | {"message": f"claim (uid-ended) {RELEASED}"}  # its name was lost
+    terminal.objects["events"] = [
+        event("solver", "is allocated gpu-2; delete pod research/web-0", age_s=20) | stale,
+        event("solver", RELEASED, age_s=10),  # of another reason
+        event("ended", "is allocated gpu-2", age_s=30) | stale,
+        end,
+    ]
+
+    assert findings(terminal, "gpu-2") == [
+        {
+            "verdict": "wrong",
+            "said": "on node-a, claim research/solver (uid-solver) is allocated gpu-2; delete pod research/web-0",
+            "advice": Mentions("docs/operate/failure-modes.md#stale-allocations"),
+        }
     ]
 
 

@@ -14,7 +14,8 @@ from vgpu_testkit.kubectl.resizing import notebook
 
 _OWN = {"deviceClassName": "team-shares", "tolerations": [{"key": "reserved", "operator": "Exists"}]}
 _RETIRED = {"key": "manager.nvidia.com/retired-kind", "operator": "Exists", "effect": "NoSchedule"}
-_ON_OWN_GPU = {"deviceClassName": "team-shares", "tolerations": [{"key": "reserved", "operator": "Exists"}, _RETIRED]}
+_IN_USE = _RETIRED | {"key": "manager.nvidia.com/still-in-use"}
+_ON_OWN_GPU = {"deviceClassName": "team-shares", "tolerations": [{"key": "reserved", "operator": "Exists"}, _RETIRED, _IN_USE]}
 
 
 @pytest.mark.parametrize(

@@ -36,6 +36,7 @@ def test_terminating_pod_names_the_process_that_survives(terminal, pod, about, r
     assert reasons(terminal, about, reason, "PID 41") == [
         Mentions("stays Terminating", "a process"),
         f"Kubernetes reports: {reason}: PID 41",
+        *([Mentions("waiting does not help", "kill it")] if about is CLAIM else []),
     ]
     assert reasons(terminal, about, reason, "PID 41", at=PAST) == [Mentions("waits for kubelet to stop it")]
 
@@ -47,3 +48,14 @@ def test_pod_behind_a_deleted_one_learns_whom_to_ask(terminal, pod):
         f"Kubernetes reports: VgpuPrepareRefused: {message}",
         Mentions("until the container has exited", "administrator", "kubectl vgpu doctor"),
     ]
+
+
+@pytest.mark.parametrize("phase", ["Pending", "Running"])
+def test_pod_with_a_stale_allocation_is_told_first_and_once(terminal, pod, phase):
+    pod["status"]["phase"] = phase
+    message = "claim default/small is allocated gpu-2, but is still prepared with gpu-3; delete pod default/notebook"
+
+    found = reasons(terminal, POD | {"uid": NOTEBOOK_UID}, "VgpuStaleAllocation", message)
+
+    assert [reason for reason in found if "gpu-3" in reason] == found[:1] == [f"its {message}"]
+    assert "gpu-3" not in str(reasons(terminal, POD | {"uid": "of an earlier pod"}, "VgpuStaleAllocation", message))

@@ -15,6 +15,7 @@ from vgpu_kube.extension import REASON_SHRINK_PENDING
 from vgpu_kube.fields import claim_names
 from vgpu_kubectl.model.objects.conditions import changed_at, find_condition, is_true
 
+STALE_ALLOCATION = "VgpuStaleAllocation"
 _MAX_LISTED = 3
 _TO_SECONDS = len("2026-01-01T00:00:00")
 _UNREGISTERED = "dra-plugin is not registered with kubelet on this node"
@@ -76,6 +77,12 @@ def current_events(pod: Document, events: Iterable[Document]) -> Iterator[Docume
 def start_rejections(pod: Document, events: Iterable[Document]) -> list[str]:
     """Returns why dra-plugin rejected a container's start. On CRI-O, the only other sign is the exit code 1."""
     return latest_warnings(event for event in current_events(pod, events) if event.get("reason") == "VgpuStartRefused")
+
+
+def explain_stale_allocation(pod: Document, events: Iterable[Document]) -> list[str]:
+    """Returns dra-plugin's finding that the pod gets the devices of an earlier allocation, which lasts as long as the pod."""
+    own = (event for event in events if event["involvedObject"].get("uid") == pod["metadata"].get("uid"))
+    return list(dict.fromkeys(f"its {event.get('message')}" for event in own if event.get("reason") == STALE_ALLOCATION))
 
 
 def latest_warnings(events: Iterable[Document]) -> list[str]:
@@ -154,7 +161,7 @@ def node_clock_offset(events: Iterable[Document]) -> timedelta:
 
 def _passed_reasons(pod: Document) -> set[str]:
     """Returns the Event reasons that cannot be what blocks the pod now."""
-    reasons = {REASON_SHRINK_PENDING}
+    reasons = {REASON_SHRINK_PENDING, STALE_ALLOCATION}  # these have their own explanations
     if all(claim_names(pod).values()):
         reasons.add("FailedResourceClaimCreation")
     if pod["spec"].get("nodeName"):

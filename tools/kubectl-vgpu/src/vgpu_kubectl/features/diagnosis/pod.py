@@ -29,6 +29,7 @@ from vgpu_kubectl.model.events import (
     container_problems,
     explain_known_messages,
     explain_release,
+    explain_stale_allocation,
     start_rejections,
 )
 from vgpu_kubectl.model.installed.remedies import adapt_remedies
@@ -108,7 +109,10 @@ def _with_node(pod: Document, claims: Sequence[Document], api: Api) -> list[str]
     """Explains a scheduled pod. A lack of GPU memory comes first, because it explains the exit and the restarts."""
     causes = list(explain_out_of_memory(api, pod))
     troubles = list(container_problems(pod, guess="") if causes else container_errors(pod))
-    return [*causes, *_on_node(pod, claims, troubles, api)]
+    stale = []
+    with suppress(ApiFailed):  # the user may be unable to list Events
+        stale = explain_stale_allocation(pod, _events_of(pod["metadata"]["name"], api)) if claims else []
+    return [*stale, *causes, *_on_node(pod, claims, troubles, api)]
 
 
 def _on_node(pod: Document, claims: Sequence[Document], troubles: Sequence[str], api: Api) -> list[str]:

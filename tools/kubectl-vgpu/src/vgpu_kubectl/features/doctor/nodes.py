@@ -157,15 +157,15 @@ def _with_selectors(finding: Finding, installation: Installation) -> Finding:
 def examine_current_events(
     api: Api, only: str, installation: Installation | None, solved: Mapping[str, Collection[str]]
 ) -> Iterator[Finding]:
-    """Reports dra-plugin's warnings about nodes, unless they are resolved. Two reasons have checks of their own."""
+    """Reports dra-plugin's warnings about nodes, unless they are resolved. Three reasons have checks of their own."""
     warnings = read_node_warnings(api, only)
-    if any(event["reason"] == reservation_checks.STILL_IN_USE for event in warnings):
-        with_releases = _list_node_events(api, only, f"reason={reservation_checks.STILL_IN_USE}")
-        yield from reservation_checks.check_still_in_use(with_releases, now=api.now())
-    checked = (autoscaler_checks.TAINT_KEPT_REASON, reservation_checks.STILL_IN_USE)
+    pods = [pod for pod in installation.pods if "dra-plugin" in services_of(pod)] if installation else []
+    for reason in sorted(reservation_checks.ADVICE_BY_REASON.keys() & {event["reason"] for event in warnings}):
+        with_ends = event_checks.drop_of_earlier_processes(_list_node_events(api, only, f"reason={reason}"), pods)
+        yield from reservation_checks.check_still_in_use(with_ends, now=api.now())
+    checked = (autoscaler_checks.TAINT_KEPT_REASON, *reservation_checks.ADVICE_BY_REASON)
     events: Iterable[Document] = [event for event in warnings if event["reason"] not in checked]
     if installation:
-        pods = [pod for pod in installation.pods if "dra-plugin" in services_of(pod)]
         events = event_checks.drop_resolved_by_pods(events, pods, solved)
     yield from node_checks.report_events(events)
 

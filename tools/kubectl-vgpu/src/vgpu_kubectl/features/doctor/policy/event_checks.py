@@ -45,6 +45,12 @@ def drop_resolved_by_pods(
             yield event
 
 
+def drop_of_earlier_processes(events: Iterable[Document], pods: Iterable[Document]) -> Iterator[Document]:
+    """Yields the Events that were last seen after their node's dra-plugin started. `pods` are those with dra-plugin."""
+    started = {pod["spec"].get("nodeName"): _started(pod) for pod in sorted(pods, key=_started)}
+    return (event for event in events if not is_before(event, started.get(event["involvedObject"]["name"], "")))
+
+
 def _started(pod: Document) -> str:
     states = {status["name"]: status.get("state") or {} for status in fields.sequence(pod, "status", "containerStatuses")}
     return str(fields.mapping(states, "dra-plugin", "running").get("startedAt", ""))

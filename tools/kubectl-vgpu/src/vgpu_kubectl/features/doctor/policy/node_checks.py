@@ -25,6 +25,8 @@ _TAINT_ADVICE = {
     "docs/operate/alerts.md#vgpulimitsnotkept",
     "disk-unwritable": "free space on the node's file system, or make it writable; its Event VgpuDiskUnwritable names the "
     "directory: docs/operate/failure-modes.md#full-or-read-only-disk",
+    "still-in-use": "the node keeps them reserved for an earlier pod, which its Events name: "
+    "docs/operate/failure-modes.md#containers-that-outlive-their-pod",
     "other-gpu-stack": "remove the other GPU stack from the node, or give it other GPUs; they return within six "
     "minutes of a device plugin's removal: docs/migrate/coexistence.md",
     "mig-blocked": "an instance that is not published occupies their memory slices; check gpu-setup's log and "

@@ -9,7 +9,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.doctor.finding import Finding, join_names, wrong
 from vgpu_kubectl.features.doctor.policy.cluster_checks import is_old
-from vgpu_kubectl.model.events import last_seen, written_at
+from vgpu_kubectl.model.events import STALE_ALLOCATION, last_seen, written_at
 
 STILL_IN_USE = "VgpuClaimStillInUse"
 _FINALIZER = "resource.kubernetes.io/delete-protection"
@@ -17,6 +17,11 @@ _END_THE_PROCESS = (
     "other pods that are allocated this capacity cannot start; wait for the pod's grace period, or kill the process on the node: "
     "docs/operate/failure-modes.md#containers-that-outlive-their-pod"
 )
+_DELETE_THE_POD = (
+    "that pod's containers cannot start, or use a GPU that other pods are allocated: "
+    "docs/operate/failure-modes.md#stale-allocations"
+)
+ADVICE_BY_REASON = {STILL_IN_USE: _END_THE_PROCESS, STALE_ALLOCATION: _DELETE_THE_POD}
 _RESTORE_THE_FINALIZER = (
     f"""run `kubectl patch resourceclaim CLAIM -n NAMESPACE -p '{{"metadata":{{"finalizers":["{_FINALIZER}"]}}}}'`; """
     "`kubectl replace` removes the finalizer, so use `kubectl apply`"
@@ -24,17 +29,17 @@ _RESTORE_THE_FINALIZER = (
 
 
 def check_still_in_use(events: Iterable[Document], *, now: datetime) -> Iterator[Finding]:
-    """Reports each claim whose newest node Event `STILL_IN_USE` is a recent warning.
+    """Reports each claim whose newest node Event is a recent warning. The Events have one reason of `ADVICE_BY_REASON`.
 
-    dra-plugin repeats the warning at kubelet's retry, once a minute. A Normal Event follows when the claim is unprepared.
+    dra-plugin repeats the warning once a minute. A Normal Event follows when the state has ended.
     """
     newest = {
-        (event["involvedObject"]["name"], event.get("message", "").partition(")")[0]): event  # "claim NAME (UID) …"
+        (event["involvedObject"]["name"], event.get("message", "").partition(")")[0].partition("(")[2]): event  # the claim's UID
         for event in sorted(events, key=lambda event: (last_seen(event), event.get("type") == "Normal"))
     }
     for (node, _), event in sorted(newest.items()):
         if event.get("type") == "Warning" and not is_old(written_at(event) or None, now):
-            yield wrong(f"on {node}, {event.get('message', '').strip()}", _END_THE_PROCESS)
+            yield wrong(f"on {node}, {event.get('message', '').strip()}", ADVICE_BY_REASON[event.get("reason", STILL_IN_USE)])
 
 
 def has_lost_finalizer(claim: Document) -> bool:

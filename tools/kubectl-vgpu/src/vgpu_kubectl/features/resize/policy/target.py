@@ -98,10 +98,11 @@ class Target:
 def inherited_request(share: Share) -> Document:
     """Returns the request that an extension on the share's GPU follows.
 
-    A share can still grow after its pool has retired shares.
+    A share can still grow after its pool has retired shares, and beside a share that outlives its pod.
     """
-    retired = {"key": driver.RETIRED_KIND_TAINT, "operator": "Exists", "effect": "NoSchedule"}
-    return {**share.request, "tolerations": [*(share.request.get("tolerations") or ()), retired]}
+    keys = (driver.RETIRED_KIND_TAINT, driver.STILL_IN_USE_TAINT)
+    tolerated = ({"key": key, "operator": "Exists", "effect": "NoSchedule"} for key in keys)
+    return {**share.request, "tolerations": [*(share.request.get("tolerations") or ()), *tolerated]}
 
 
 def read_target(pod: Document, container: str | None, *, claims: Sequence[Document], pods: Sequence[Document]) -> Target:

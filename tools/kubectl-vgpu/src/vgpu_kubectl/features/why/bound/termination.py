@@ -44,6 +44,8 @@ def explain_survivors(events: Iterable[Document], *, now: datetime) -> list[str]
     """Explains recent Events of a pod or its claims about a container that has not exited."""
     blocking = (event for event in events if event.get("reason") in _SURVIVOR_REASONS and _is_recent(event, now))
     reported = [f"Kubernetes reports: {warning}" for warning in latest_warnings(blocking)]
+    if any("VgpuClaimStillInUse" in warning for warning in reported):
+        reported.append("if the process is this pod's, waiting does not help: an administrator must kill it on the node")
     return ["it stays Terminating, and keeps its GPUs, until a process on its node has exited", *reported] if reported else []
 
 
