@@ -26,6 +26,10 @@ _DIRECTORIES = {
 _NODE_SELECTOR = {
     '{manager.nvidia.com/vgpu: "true"}': '{{- include "vgpu.nodeSelector" (list . .Values.draPlugin.nodeSelector) | nindent 8 }}'
 }
+_PREFIX = {
+    'allowsPrefix, expression: "false"': """allowsPrefix, expression: '{{ semverCompare ">=1.38.0-0" """
+    """.Capabilities.KubeVersion.Version }}'"""
+}
 _OLD_NAMES_SETTINGS = {"[''.findAll": """['{{ include "vgpu.oldNamesSettings" . }}'.findAll"""}
 
 
@@ -40,7 +44,7 @@ class _Template:
 
 _TEMPLATES = {
     "admission-policies": _Template(
-        "base", ("admission", "device-plugin-events", "requests", "claims", "extensions", "uninstall"), _BASE_LABELS
+        "base", ("admission", "device-plugin-events", "requests", "claims", "extensions", "uninstall"), _BASE_LABELS | _PREFIX
     ),
     "autoscaling": _Template("components/autoscaling", ("rbac", "attempts")),
     "karpenter": _Template("components/karpenter", ("admission",), _NODE_SELECTOR),

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 
 import pytest
 
 from vgpu_kube.requests.spreading import with_levels
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.node.manifests import GIB
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, TEMPLATES, Box, Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
@@ -18,6 +20,7 @@ _LABEL = "resource.kubernetes.io/admin-access"
 _DEFAULT = "/api/v1/namespaces/default"
 _SLEEP = "exec sleep 100000"
 _CLASSES = f"{RESOURCES}/deviceclasses"
+_POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
 _SMALL = {"memory": "8192"}
 _COMPUTE = "it is the percentage of the compute of a GPU, a whole number from 1 to 100"
 # By memory and cores: what the API server answers.
@@ -80,6 +83,25 @@ def test_request_that_nobody_means_is_refused_when_it_is_applied(namespace: Name
     assert _refusal(namespace, _share("other", **_SMALL)) is None
 
 
+def test_prefixed_capacity_is_rejected_unless_the_policy_allows_it(namespace: Namespace) -> None:
+    api, policy = namespace.vgpu.cluster.api, f"{_POLICIES}/vgpu-manager-requests"
+    variables = api.get(policy)["spec"]["variables"]
+    allowing = [variable | {"expression": "true"} if variable["name"] == "allowsPrefix" else variable for variable in variables]
+    long, rejection = "manager.nvidia.com/memory", "write the capacity memory once, and without the prefix manager.nvidia.com/"
+    assert _refusal(namespace, _share(**{long: "8Gi"})) == rejection
+
+    api.patch(policy, {"spec": {"variables": allowing}})
+    try:
+        wait_until(lambda: _is_admitted(namespace, _share(**{long: "8Gi"})), "the policy is in force")
+
+        assert _refusal(namespace, _share("gpu-manager", **{long: "8Gi"})) is None
+        assert _refusal(namespace, _share(memory="8Gi", **{long: "8Gi"})) == rejection
+        assert _refusal(namespace, _share(**{long: "8"})) == _MISTAKES["8", "30"]
+        assert _refusal(namespace, _share(**{"manager.nvidia.com/cores": "300"})) == _MISTAKES["8Gi", "300"]
+    finally:
+        api.patch(policy, {"spec": {"variables": variables}})
+
+
 def test_request_that_the_scheduler_has_rounded_up_is_refused_on_the_node(namespace: Namespace, own_class: str) -> None:
     """The policy for requests does not know the classes of a cluster's own."""
     name = namespace.create(pod(namespace.template(claim_spec(_share(own_class, **_SMALL)))))
@@ -111,6 +133,13 @@ def _refusal(namespace: Namespace, asked: Object) -> str | None:
             said.add(str(refusal).partition("with binding 'vgpu-manager-requests' denied request: ")[2])
     (words,) = said
     return words
+
+
+def _is_admitted(namespace: Namespace, asked: Object) -> bool:
+    with suppress(ApiError):
+        namespace.vgpu.cluster.api.create(f"{CLAIMS}?dryRun=All", {"metadata": {"name": "any"}, "spec": claim_spec(asked)})
+        return True
+    return False
 
 
 def _share(device_class: str = "vgpu-manager", **capacity: str) -> Object:

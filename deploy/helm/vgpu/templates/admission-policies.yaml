@@ -225,23 +225,26 @@ spec:
     - name: wishes
       expression: >-
         variables.requests.map(r, has(r.exactly) ? [r.exactly] : r.?firstAvailable.orValue([]))
-    # The capacities that are asked for, in the same lists.
+    # The capacities that are asked for, in the same lists, by their short names.
     - name: shares
       expression: >-
         variables.wishes.map(all, all.filter(wish, wish.deviceClassName in ['vgpu-manager', 'vgpu-memory-only'])
-        .map(wish, wish.?capacity.?requests.orValue({})))
+        .map(wish, wish.?capacity.?requests.orValue({})).map(share, {
+        ?'memory': share[?'memory'].or(share[?'manager.nvidia.com/memory']),
+        ?'cores': share[?'cores'].or(share[?'manager.nvidia.com/cores'])}))
     # What is asked of whole GPUs, and only a share has.
     - name: parts
       expression: >-
         variables.wishes.map(all, all.filter(wish, wish.deviceClassName == 'gpu-manager')
-        .map(wish, wish.?capacity.?requests.orValue({}).filter(name, name != 'memory'))
+        .map(wish, wish.?capacity.?requests.orValue({}).filter(name, !(name in ['memory', 'manager.nvidia.com/memory'])))
         .filter(names, names.size() > 0)).filter(all, all.size() > 0)
     # The capacity `spread` is only for the alternatives that the webhook adds: docs/operate/placement.md.
     - name: misspelt
       expression: >-
         variables.wishes.map(all, all.filter(wish, wish.deviceClassName in ['vgpu-manager', 'vgpu-memory-only'])
         .map(wish, wish.?capacity.?requests.orValue({}).filter(name,
-        !(name in ['cores', 'memory'] || name == 'spread' && wish.?name.orValue('').startsWith('spread-'))))
+        !(name in ['cores', 'memory', 'manager.nvidia.com/cores', 'manager.nvidia.com/memory'] ||
+        name == 'spread' && wish.?name.orValue('').startsWith('spread-'))))
         .filter(names, names.size() > 0)).filter(all, all.size() > 0)
     - name: memory
       expression: >-
@@ -252,7 +255,18 @@ spec:
         variables.shares.map(all, all.filter(share, 'cores' in share && (quantity(share.cores).isLessThan(quantity('1')) ||
         quantity(share.cores).isGreaterThan(quantity('100')) || !quantity(share.cores).isInteger()))
         .map(share, share.cores)).filter(all, all.size() > 0)
+    # Kubernetes 1.38 allows the driver's prefix. A policy cannot read the version, so the Helm chart or a patch sets this.
+    - {name: allowsPrefix, expression: '{{ semverCompare ">=1.38.0-0" .Capabilities.KubeVersion.Version }}'}
+    # The short names of the capacities with a prefix that the scheduler would never allocate.
+    - name: prefixed
+      expression: >-
+        ['memory', 'cores'].filter(name, variables.wishes.exists(all, all.exists(wish,
+        ('manager.nvidia.com/' + name) in wish.?capacity.?requests.orValue({}) &&
+        (!variables.allowsPrefix || name in wish.capacity.requests))))
   validations:
+    - expression: variables.prefixed.size() == 0
+      messageExpression: >-
+        'write the capacity ' + variables.prefixed[0] + ' once, and without the prefix manager.nvidia.com/'
     - expression: variables.misspelt.size() == 0
       messageExpression: >-
         'a share of a GPU has no capacity ' + variables.misspelt[0][0][0] + '; it has cores and memory'
