@@ -61,8 +61,9 @@ def test_slices_stay_if_kubelet_reconnects_before_its_old_connection_ends(namesp
     first, second = (namespace.claim(claim_spec(whole)) for _ in range(2))
     namespace.run(pod(first, Box(script=SLEEP)))
     # With the same GPU, the second claim's Prepare waits for ten seconds, and keeps kubelet's connection open.
-    allocation = api.get(f"{CLAIMS}/{first['resourceClaimName']}")["status"]["allocation"]
-    api.patch(f"{CLAIMS}/{second['resourceClaimName']}/status", {"status": {"allocation": allocation}})
+    allocated, path = api.get(f"{CLAIMS}/{first['resourceClaimName']}"), f"{CLAIMS}/{second['resourceClaimName']}"
+    api.patch(path, {"metadata": {"finalizers": allocated["metadata"]["finalizers"]}})
+    api.patch(f"{path}/status", {"status": {"allocation": allocated["status"]["allocation"]}})
     earlier = len(_writes_of_slices(vgpu))
     old = vgpu.stack.dra.succeed(VGPU_POD_UID=str(uuid.uuid4()))
     asyncio.run(vgpu.stack.dra.stands_by())
@@ -84,9 +85,10 @@ def test_slices_stay_if_kubelet_reconnects_before_its_old_connection_ends(namesp
     def wipes() -> list[Object]:
         return [write for write in _writes_of_slices(vgpu)[earlier:] if write["verb"] == "deletecollection"]
 
-    own = vgpu.stack.dra.environment["VGPU_POD_UID"]
-    services = vgpu.cluster.kubelet_root / "plugins/manager.nvidia.com"
-    is_retired = lambda: {path.name for path in services.iterdir()} == {f"dra-{own}.sock", "next.sock"}  # noqa: E731
+    def is_retired() -> bool:
+        names = {file.name for file in (vgpu.cluster.kubelet_root / "plugins/manager.nvidia.com").iterdir()}
+        return names == {f"dra-{vgpu.stack.dra.environment['VGPU_POD_UID']}.sock", "next.sock"}
+
     wait_until(lambda: bool(wipes()) or is_retired(), "the inherited sockets are retired", timeout_s=120)
     assert wipes() == []
     namespace.run(pod(namespace.template(claim_spec(request("gpu", memory="8Gi", cores="30")))))
