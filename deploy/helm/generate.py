@@ -54,6 +54,7 @@ _TEMPLATES = {
     "old-dashboards": _Template("components/old-dashboards", ("rules",), _PROMETHEUS_LABELS),
     "old-names": _Template("components/old-names", ("admission", "rbac"), _OLD_NAMES_SETTINGS),
     "packing": _Template("components/packing", ("admission", "rbac")),
+    "preemption": _Template("components/preemption", ("admission", "rbac")),
     "prometheus": _Template("components/prometheus", ("podmonitor", "alerts"), _PROMETHEUS_LABELS),
     "startup-taint": _Template("components/startup-taint", ("admission",)),
     "webhook-admission": _Template("components/webhook", ("admission", "budgets")),

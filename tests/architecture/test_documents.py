@@ -260,6 +260,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
             *("--mem-fraction-static", "--max-running-requests", "--cuda-graph-max-bs", "--chunked-prefill-size"),
             *("--n-gpu-layers", "--ctx-size", "--ubatch-size", "--kv", "--max"),
         },
+        "docs/operate/preemption.md": {"--cascade"},  # of kubectl
         "docs/operate/setup.md": {"--install-nvidia-plugin"},  # of eksctl
         "docs/use/simulated-gpus.md": {"--for", "--from-file"},
     }.get(name, set())

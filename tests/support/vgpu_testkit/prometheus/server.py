@@ -105,7 +105,7 @@ class Prometheus:
         of_targets = set(known["up"])
         # Prometheus' own metric of the alerts that fire, which may be none.
         known["ALERTS"] = of_targets | {"alertname", "alertstate", "severity"}
-        # Source: kube-state-metrics, docs/metrics/cluster/node-metrics.md
+        # A metric of kube-state-metrics.
         known["kube_node_spec_taint"] = {"node", "key", "value", "effect"}
         for name, (described, *_) in self.ask("metadata").items():
             for part in _PARTS.get(described["type"], ("",)):
