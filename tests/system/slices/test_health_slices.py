@@ -9,6 +9,7 @@ import pytest
 
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import DraBench
+from vgpu_testkit.dra.reservations import node_events
 
 XID = 8
 GPU2 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002"
@@ -129,3 +130,17 @@ async def test_a_lost_gpu_stays_in_the_slices(idle_bench: DraBench, server: ApiS
     assert len(server.slices) == 9
     idle_bench.node.update_nvml(lambda now: now.update(gpus=state["gpus"]))
     await until_taints(server, {})
+
+
+async def test_recovery_by_a_reboot_is_reported(idle_bench: DraBench, server: ApiServer) -> None:
+    await start(idle_bench, server)
+    idle_bench.node.inject_event(GPU2, XID, 79)
+    await server.until(lambda: len(node_events(server, "VgpuGpuUnhealthy")) == 1)
+    await stop(idle_bench, server)
+
+    idle_bench.node.heal()
+    idle_bench.host.boot("22222222-2222-4222-8222-222222222222")
+    await start(idle_bench, server)
+
+    await server.until(lambda: bool(node_events(server, "VgpuGpuRecovered")))
+    assert node_events(server, "VgpuGpuRecovered") == [("Normal", f"GPU {GPU2} is healthy again and accepts new claims")]

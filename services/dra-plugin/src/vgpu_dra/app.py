@@ -222,7 +222,9 @@ class App:
             "health": self._health.serve(
                 lambda handler: EventListener(self._nvml, handler),
                 self._workers,
-                on_change=HealthReporter(self._recorder, on_taints=self._offer_changed).report,
+                on_change=HealthReporter(
+                    self._recorder, on_taints=self._offer_changed, before_reboot=self._health.taints_before_reboot
+                ).report,
                 look_soon=self._gpus.poll_soon,
             ),
             "housekeeping": self._state.housekeeping.serve(),

@@ -202,13 +202,13 @@ class DraTree:
     def snapshot(self) -> dict[str, FileState]:
         """Inode, mtime and content of everything under the manager and the CDI directory, by path.
 
-        Without the registration sockets, which each dra-plugin makes anew.
+        Without the registration sockets, which each dra-plugin makes anew, and the states that were reported in Events.
         """
         return {
             os.path.relpath(path, self.root): (status.st_ino, status.st_mtime_ns, _content(path))
             for top in (Path(self.agent.root), self.cdi_dir)
             for path in sorted(top.rglob("*"))
-            if (status := path.lstat()) and "registry" not in path.parts
+            if (status := path.lstat()) and {"registry", "reported"}.isdisjoint(path.parts)
         }
 
     def files(self) -> list[str]:

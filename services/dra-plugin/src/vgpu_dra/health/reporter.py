@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from vgpu_dra.events.documents import Reason, Severity
 from vgpu_dra.events.recorder import Recorder
 from vgpu_dra.metrics import Metrics
 from vgpu_gpus.health import taints
+from vgpu_gpus.health.taints import Taint
 from vgpu_gpus.health.values import DeviceHealth, NodeHealth
 
 
@@ -28,26 +29,31 @@ class MetricCounters:
 
 
 class HealthReporter:
-    """Reports each change of health. `on_taints` is called when the taints have changed."""
+    """Reports each change of health. `on_taints` is called when the taints have changed.
 
-    def __init__(self, recorder: Recorder, *, on_taints: Callable[[], None]) -> None:
+    A GPU that had a taint `before_reboot` is reported as recovered when it is first found healthy.
+    """
+
+    def __init__(self, recorder: Recorder, *, on_taints: Callable[[], None], before_reboot: taints.Taints | None = None) -> None:
+        self._before_reboot = dict(before_reboot or {})
         self._recorder = recorder
         self._on_taints = on_taints
 
     def report(self, before: NodeHealth, now: NodeHealth) -> None:
         """Reports that the health was `before`, and is `now`."""
         for uuid, device in now.devices.items():
-            self._record_events(_name(uuid), before=before.devices.get(uuid, DeviceHealth()), now=device)
+            earlier = before.devices.get(uuid, DeviceHealth()).taints
+            self._record_events(_name(uuid), before=earlier, now=device, before_reboot=self._before_reboot.pop(uuid, ()))
         if before.taints != now.taints:
             self._on_taints()
 
-    def _record_events(self, name: str, *, before: DeviceHealth, now: DeviceHealth) -> None:
+    def _record_events(self, name: str, *, before: Iterable[Taint], now: DeviceHealth, before_reboot: Iterable[Taint]) -> None:
         """Writes a Node Event when taints that block new claims appear or clear. Informational taints are only in the slices."""
-        old, new = taints.blocking_taints(before.taints), taints.blocking_taints(now.taints)
+        old, new = taints.blocking_taints(before), taints.blocking_taints(now.taints)
         if new and new != old:
             keys = ", ".join(taint.key for taint in new)
             self._recorder.node(Reason.GPU_UNHEALTHY, f"{name} is unhealthy and accepts no new claims ({keys}): {now.message}")
-        if old and not new:
+        if (old or taints.blocking_taints(before_reboot)) and not new:
             self._recorder.node(Reason.GPU_RECOVERED, f"{name} is healthy again and accepts new claims", Severity.NORMAL)
 
 

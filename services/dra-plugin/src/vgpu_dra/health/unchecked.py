@@ -28,6 +28,7 @@ class UncheckedHealth:
 
     def __init__(self) -> None:
         self.changed = asyncio.Event()
+        self.taints_before_reboot: Taints = {}
 
     async def load(self, workers: Workers, *, boot_id: str) -> None:
         """Loads nothing."""

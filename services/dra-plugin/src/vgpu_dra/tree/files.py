@@ -259,7 +259,7 @@ class ClaimsTree:
         Returns the entries that could not be deleted, and why. The others are deleted all the same.
 
         A container keeps its partition mounted after the directory went to the trash. If the files in it were deleted, the
-        container would find no limits and run without them. `may_have_processes` says whether a container, or for an eager
+        container would find no limits and run without them. `is_inhabited` returns whether a container, or for an eager
         claim a pod, may still have a process.
 
         Raises:

@@ -74,6 +74,7 @@ class HealthMonitor:
         self._setup: StatusFile | None = None
         self._relay = EventDeduplicator(self._node, now_us=0)
         self._saved = b""
+        self.taints_before_reboot: Taints = {}  # known after `load`
         self._unsaved = Fault()
         self._is_due = asyncio.Event()
         self._last_snapshot: GpuSnapshot | None = None
@@ -95,6 +96,7 @@ class HealthMonitor:
             _log.error("saved GPU health state is unusable", reason=str(exc))
         self._saved = b"" if stored is None else encoding.encode_health(stored)
         self._node = self._reported = diagnosis.begin(stored, boot_id=boot_id)
+        self.taints_before_reboot = stored.taints if stored is not None and stored.boot_id != boot_id else {}
         self._relay = EventDeduplicator(self._node, now_us=self._now_us())
         if self._last_snapshot is not None:
             self.looked(self._last_snapshot)
