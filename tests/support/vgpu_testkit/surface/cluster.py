@@ -17,6 +17,8 @@ from vgpu_dra.slices.policy import device_documents, other_stacks
 from vgpu_dra.slices.policy.devices import _NO_LIMITS, _memory_only
 from vgpu_gpus.health.taints import KEYS
 from vgpu_kube.compute_policy import POLICY_ANNOTATION
+from vgpu_kube.pods.placeholders import REASON_NO_NODE
+from vgpu_kube.scheduling import holds
 from vgpu_state import driver
 from vgpu_state.claims import ComputePolicy
 from vgpu_testkit.dra.values import INVENTORY, MIG, h100
@@ -48,6 +50,7 @@ def taints() -> Iterator[str]:
 def events() -> Iterator[str]:
     """Event reasons."""
     yield from map(str, Reason)
+    yield from (holds.REASON_PREEMPTED, holds.REASON_PREEMPTING, holds.REASON_NOT_PREEMPTING, REASON_NO_NODE)
 
 
 def devices() -> Iterator[str]:

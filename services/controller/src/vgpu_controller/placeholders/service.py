@@ -24,7 +24,7 @@ from vgpu_kube.cluster.watched import VersionedWatchCache, WatchCache
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.documents import Document
 from vgpu_kube.errors import ApiConflict, ApiNotFound, ApiRejected, ApiUnavailable
-from vgpu_kube.pods.placeholders import PLACEHOLDER
+from vgpu_kube.pods.placeholders import PLACEHOLDER, REASON_NO_NODE
 from vgpu_kube.requests.hardware import Hardware, read_slice
 from vgpu_state import driver
 from vgpu_state.errors import MalformedInput
@@ -201,7 +201,7 @@ class _Placeholders:
             "metadata": {"generateName": "vgpu-placeholders-"},
             "involvedObject": {"apiVersion": "v1", "kind": "Pod", "namespace": pod.namespace, "name": pod.name, "uid": pod.uid},
             "type": "Warning",
-            "reason": "VgpuNoNodeRequested",
+            "reason": REASON_NO_NODE,
             "message": message,
             "source": {"component": "vgpu-controller"},
             **dict.fromkeys(("firstTimestamp", "lastTimestamp"), now.strftime("%Y-%m-%dT%H:%M:%SZ")),
