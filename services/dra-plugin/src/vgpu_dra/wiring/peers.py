@@ -75,7 +75,7 @@ class PeerServices:
         return nullcontext(stop) if self._barrier is None else shutdown_barrier.delayed(stop, self._barrier.wait)
 
     def barrier_servers(self) -> dict[str, Coroutine[Any, Any, None]]:
-        """Returns the barrier servers, by name, which make nri-plugin and registry also wait until the tenants have left."""
+        """Returns the tasks, by name, that delay the shutdown of nri-plugin and registry until the GPU pods are evicted."""
         if self._barrier is None:
             return {}
         return {f"barrier in {directory.name}": self._barrier.serve(directory) for directory in self._directories}
