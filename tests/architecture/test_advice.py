@@ -13,7 +13,7 @@ _PAGE = "docs/use/why.md"
 
 
 def test_every_name_in_a_message_exists() -> None:
-    assert [(one.origin, error) for one in advice.messages() for error in advice.errors(one)] == []
+    assert [(message.origin, error) for message in advice.messages() for error in advice.errors(message)] == []
 
 
 @pytest.mark.parametrize(
@@ -31,7 +31,7 @@ def test_every_name_in_a_message_exists() -> None:
     ],
 )
 def test_messages_of_every_kind_are_extracted(origin: str, words: str) -> None:
-    assert any(one.origin.startswith(origin) and words in one.text for one in advice.messages())
+    assert any(message.origin.startswith(origin) and words in message.text for message in advice.messages())
 
 
 def test_constants_are_filled_in_and_docstrings_are_omitted() -> None:

@@ -18,7 +18,7 @@ from vgpu_testkit.helm import CHART, MAJORS, Object, enabled, helm, parse_object
 pytestmark = pytest.mark.render
 
 DEPLOY = CHART.parents[1]
-COMPONENTS = {one["name"]: one for one in yaml.safe_load((CHART / "files/components.yaml").read_text())}
+COMPONENTS = {component["name"]: component for component in yaml.safe_load((CHART / "files/components.yaml").read_text())}
 DEFAULT = ("resources", "monitor", "webhook", "library-set")
 ENABLED_BY_SETTINGS = {"site", "driver-root", "kubelet-dir", "manager-dir", "old-names-settings"}
 PLATFORMS = ("gpu-operator", "simulated-gpus", "k0s", "microk8s", "talos", "gke-cos", "default-nvidia-runtime")
@@ -196,18 +196,18 @@ def _kustomize(
     (folder / "kustomization.yaml").write_text(json.dumps({"namespace": "gpus", **lists, **fields}))
     done = subprocess.run([DEPLOY / "render.sh", folder], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
-    objects = {key: one for key, one in parse_objects(done.stdout).items() if one["kind"] != "Namespace"}
-    for key, one in objects.items():
+    objects = {key: manifest for key, manifest in parse_objects(done.stdout).items() if manifest["kind"] != "Namespace"}
+    for key, manifest in objects.items():
         if key.startswith(
             ("DeviceClass", "MutatingAdmissionPolicy", "ValidatingAdmissionPolicy", "SecurityContext")
         ):  # kustomize takes these kinds for namespaced
-            one["metadata"].pop("namespace", None)
+            manifest["metadata"].pop("namespace", None)
     _remove_unused_accounts(objects)
     if "DaemonSet/vgpu-device-plugin" in objects:
         _add_device_plugin_account(objects)
     if "DaemonSet/vgpu-manager" in objects:  # only old overlays need the empty init container
         pod = objects["DaemonSet/vgpu-manager"]["spec"]["template"]["spec"]
-        assert [one["name"] for one in pod.pop("initContainers", ())] in ([], ["library-set"])
+        assert [container["name"] for container in pod.pop("initContainers", ())] in ([], ["library-set"])
         pod["volumes"] = [volume for volume in pod["volumes"] if volume["name"] != "no-claims"]
     return _comparable(objects)
 
@@ -231,17 +231,19 @@ def _add_device_plugin_account(objects: dict[str, Object]) -> None:
 
 def _comparable(objects: dict[str, Object]) -> dict[str, Object]:
     """Without the chart's hooks and Helm's labels. Sorts the lists in which kustomize moves patched items to the front."""
-    for one in objects.values():
-        for metadata in (one["metadata"], one.get("spec", {}).get("template", {}).get("metadata", {})):
+    for manifest in objects.values():
+        for metadata in (manifest["metadata"], manifest.get("spec", {}).get("template", {}).get("metadata", {})):
             metadata["labels"] = {key: value for key, value in metadata.get("labels", {}).items() if key not in HELM_LABELS}
-    for pod in (one["spec"]["template"]["spec"] for one in objects.values() if one["kind"] in ("DaemonSet", "Deployment")):
+    for pod in (
+        manifest["spec"]["template"]["spec"] for manifest in objects.values() if manifest["kind"] in ("DaemonSet", "Deployment")
+    ):
         pod["volumes"].sort(key=lambda volume: volume["name"])
         for container in (*pod.get("initContainers", ()), *pod["containers"]):
             _check_references(container["env"])
             container["env"].sort(key=lambda variable: variable["name"])
             container.get("volumeMounts", []).sort(key=lambda mount: mount["mountPath"])
     hooks = ("/vgpu-test", "/vgpu-test-dry-run", "/vgpu-label-namespace")
-    shared = {key: one for key, one in objects.items() if not key.endswith(hooks)}
+    shared = {key: manifest for key, manifest in objects.items() if not key.endswith(hooks)}
     # kustomize adds blank lines to folded CEL and PromQL expressions.
     return json.loads(re.sub(r"(\\n)+", r"\1", json.dumps(shared)))
 
@@ -249,4 +251,4 @@ def _comparable(objects: dict[str, Object]) -> dict[str, Object]:
 def _check_references(variables: list[Object]) -> None:
     """kubelet expands $(NAME) only if NAME is earlier in the list."""
     for index, variable in enumerate(variables):
-        assert set(re.findall(r"\$\((\w+)\)", variable.get("value", ""))) <= {one["name"] for one in variables[:index]}
+        assert set(re.findall(r"\$\((\w+)\)", variable.get("value", ""))) <= {variable["name"] for variable in variables[:index]}

@@ -36,7 +36,7 @@ THEIR_GATES = {
 def _config(objects: Object):
     """dra-plugin's configuration, after kubelet has expanded the variables."""
     containers = objects["DaemonSet/vgpu-manager"]["spec"]["template"]["spec"]["containers"]
-    (container,) = (one for one in containers if one["name"] == "dra-plugin")
+    (container,) = (container for container in containers if container["name"] == "dra-plugin")
     environ = {"POD_IP": "127.0.0.1"}
 
     def expand(text: str) -> str:

@@ -43,7 +43,9 @@ def test_hooks_tolerate_the_taints_of_the_workloads(common: list[Object] | None,
     objects = template({"tolerations": common, "webhook": system, "draPlugin": gpu})
 
     for key in HOOKS:
-        assert [one["key"] for one in objects[key]["spec"].get("template", objects[key])["spec"]["tolerations"]] == keys
+        assert [
+            toleration["key"] for toleration in objects[key]["spec"].get("template", objects[key])["spec"]["tolerations"]
+        ] == keys
 
 
 @pytest.mark.parametrize(

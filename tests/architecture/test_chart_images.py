@@ -18,22 +18,27 @@ UPSTREAM = "coldzerofear/vgpu-manager-dra-driver:latest"
 
 def _images(objects: Object) -> set[str]:
     specs = [
-        one["spec"].get("template", one)["spec"] for one in objects.values() if re.match("Daemon|Deploy|Job|Pod$", one["kind"])
+        manifest["spec"].get("template", manifest)["spec"]
+        for manifest in objects.values()
+        if re.match("Daemon|Deploy|Job|Pod$", manifest["kind"])
     ]
-    return {one["image"] for spec in specs for one in (*spec.get("initContainers", ()), *spec["containers"])}
+    return {container["image"] for spec in specs for container in (*spec.get("initContainers", ()), *spec["containers"])}
 
 
 @pytest.mark.parametrize(("values", "image"), [({}, "vgpu-dra-plugin"), ({"devicePluginOnly": True}, "vgpu-device-plugin")])
 def test_a_single_digest_pins_the_main_image(values: Object, image: str) -> None:
     images = _images(template(values | {"image": {"tag": "1", "digest": DIGEST}}))
 
-    assert {one for one in images if "@" in one or image in one} == {f"{image}:1@{DIGEST}"}
+    assert {reference for reference in images if "@" in reference or image in reference} == {f"{image}:1@{DIGEST}"}
 
 
 def test_each_image_takes_its_own_digest() -> None:
     images = _images(template({"image": {"tag": "1", "digest": {"vgpu-webhook": DIGEST, "vgpu-kubectl": OTHER_DIGEST}}}))
 
-    assert {one for one in images if "@" in one} == {f"vgpu-webhook:1@{DIGEST}", f"vgpu-kubectl:1@{OTHER_DIGEST}"}
+    assert {reference for reference in images if "@" in reference} == {
+        f"vgpu-webhook:1@{DIGEST}",
+        f"vgpu-kubectl:1@{OTHER_DIGEST}",
+    }
 
 
 def test_the_global_registry_applies_to_every_image_that_has_none_of_its_own() -> None:
@@ -41,7 +46,7 @@ def test_the_global_registry_applies_to_every_image_that_has_none_of_its_own() -
     names = ("dra-plugin", "nri-plugin", "registry", "monitor", "webhook", "kubectl")
 
     assert _images(template(mirror)) == {
-        f"mirror.example.com/gpu/{one}" for one in (UPSTREAM, *(f"vgpu-{name}:1" for name in names))
+        f"mirror.example.com/gpu/{reference}" for reference in (UPSTREAM, *(f"vgpu-{name}:1" for name in names))
     }
     assert "example.com/library:1" in _images(template(mirror | {"librarySet": {"image": "example.com/library:1"}}))
     own = {"image": {"registry": "example.com"}}
@@ -56,8 +61,8 @@ def test_the_global_registry_replaces_that_of_a_published_chart(tmp_path: Path) 
 
     images = _images(template({"global": {"imageRegistry": "mirror.example.com"}}, chart=chart))
 
-    assert {one.rpartition("/")[0] for one in images} == {"mirror.example.com"}
-    assert {one.rpartition("/")[0] for one in _images(template({}, chart=chart))} == {"example.com/gpu"}
+    assert {reference.rpartition("/")[0] for reference in images} == {"mirror.example.com"}
+    assert {reference.rpartition("/")[0] for reference in _images(template({}, chart=chart))} == {"example.com/gpu"}
 
 
 def test_global_pull_secrets_are_added() -> None:

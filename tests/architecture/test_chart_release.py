@@ -112,7 +112,7 @@ def test_the_cases_have_every_released_value(released: Path) -> None:
 @pytest.mark.parametrize(("start", "values"), CASES, ids=lambda values: ",".join(values.get("components", values))[:40])
 def test_a_released_value_keeps_its_effect(released: Path, start: Object, values: Object) -> None:
     changed = _merged(start, values)
-    before, then = (_rendered(released, json.dumps(one)) for one in (start, changed))
+    before, then = (_rendered(released, json.dumps(values)) for values in (start, changed))
     now = _fields(template(changed))
 
     effect = {path for path in before | then if before.get(path) != then.get(path) and not REPLACED.search(path)}
@@ -122,7 +122,7 @@ def test_a_released_value_keeps_its_effect(released: Path, start: Object, values
 
 @pytest.mark.parametrize("values", [FULL, {"devicePluginOnly": True}, {"components": dict.fromkeys(DEFAULT, False)}])
 def test_reused_values_need_none_of_the_new_defaults(released: Path, tmp_path: Path, values: Object) -> None:
-    """`helm upgrade --reuse-values` replaces the new chart's values.yaml with that of the installed chart."""
+    """With `helm upgrade --reuse-values`, the installed chart's values.yaml replaces that of the new chart."""
     for part in CHART.iterdir():
         (tmp_path / part.name).symlink_to(released / part.name if part.name == "values.yaml" else part)
 
@@ -148,8 +148,8 @@ def _paths(values: Object, prefix: str = "") -> Iterator[str]:
 
 def _fields(node: object, path: str = "") -> Object:
     """Each leaf by its path. Items of a list are identified by their key, as in a strategic merge patch."""
-    if isinstance(node, list) and all(isinstance(one, dict) for one in node):
-        node = {one.get("mountPath") or one.get("name") or json.dumps(one, sort_keys=True): one for one in node}
+    if isinstance(node, list) and all(isinstance(item, dict) for item in node):
+        node = {item.get("mountPath") or item.get("name") or json.dumps(item, sort_keys=True): item for item in node}
     if not isinstance(node, dict):
         return {path: node}
     return {leaf: value for key, child in node.items() for leaf, value in _fields(child, f"{path}/{key}").items()}

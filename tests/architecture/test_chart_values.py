@@ -23,12 +23,14 @@ def _pod(objects: Object, name: str) -> Object:
 
 
 def _containers(objects: Object) -> dict[str, Object]:
-    pods = [one["spec"]["template"]["spec"] for one in objects.values() if one["kind"] in ("DaemonSet", "Deployment")]
-    return {one["name"]: one for pod in pods for one in (*pod.get("initContainers", ()), *pod["containers"])}
+    pods = [
+        manifest["spec"]["template"]["spec"] for manifest in objects.values() if manifest["kind"] in ("DaemonSet", "Deployment")
+    ]
+    return {container["name"]: container for pod in pods for container in (*pod.get("initContainers", ()), *pod["containers"])}
 
 
 def _env(objects: Object, container: str) -> Object:
-    return {one["name"]: one.get("value") for one in _containers(objects)[container]["env"]}
+    return {variable["name"]: variable.get("value") for variable in _containers(objects)[container]["env"]}
 
 
 def _plugin(**config: object) -> Object:
@@ -62,7 +64,11 @@ def test_misspelt_values_are_named_at_every_depth() -> None:
 def test_only_globals_and_labels_take_arbitrary_keys() -> None:
     schema = json.loads((CHART / "values.schema.json").read_text())
 
-    unchecked = [one for one in _schemas(schema) if one.get("type") == "object" and one.get("additionalProperties") is not False]
+    unchecked = [
+        subschema
+        for subschema in _schemas(schema)
+        if subschema.get("type") == "object" and subschema.get("additionalProperties") is not False
+    ]
 
     assert unchecked == [schema["properties"]["global"], schema["definitions"]["strings"]]
 
@@ -133,7 +139,7 @@ def test_each_service_gets_its_own_options() -> None:
 
     objects = template(enabled("device-plugin", "mps") | {service: {"extraArgs": [service]} for service in services})
 
-    assert {name: one["args"] for name, one in _containers(objects).items() if "args" in one} == {
+    assert {name: container["args"] for name, container in _containers(objects).items() if "args" in container} == {
         "dra-plugin": ["draPlugin"],
         "nri-plugin": ["nriPlugin"],
         "nri-plugin-spare": ["nriPlugin"],
@@ -154,7 +160,7 @@ def test_options_are_merged_into_the_manifest() -> None:
 
     pod, container = _pod(objects, "webhook"), _containers(objects)["webhook"]
     assert container["resources"] == {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "2Gi"}}
-    assert [one for one in container["env"] if one["name"] in ("VGPU_WEBHOOK_NAMESPACE", "TEXT")] == variables
+    assert [variable for variable in container["env"] if variable["name"] in ("VGPU_WEBHOOK_NAMESPACE", "TEXT")] == variables
     assert (pod["volumes"][1:], container["volumeMounts"][1:]) == ([volume], [mount])
     assert pod["nodeSelector"] == {"kubernetes.io/os": "linux", "pool": "system"}
 
@@ -222,7 +228,9 @@ def test_components_take_their_settings() -> None:
 
     objects = template(enabled("prometheus", "network-policy", "reserved-nvidia-runtime") | values)
 
-    labelled = {one["kind"] for one in objects.values() if one["metadata"].get("labels", {}).get("release") == "stack"}
+    labelled = {
+        manifest["kind"] for manifest in objects.values() if manifest["metadata"].get("labels", {}).get("release") == "stack"
+    }
     assert labelled == {"PodMonitor", "PrometheusRule"}
     assert objects["NetworkPolicy/vgpu-manager"]["spec"]["ingress"][0]["from"] == [
         {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "metrics"}}},

@@ -163,7 +163,7 @@ def test_spare_nri_plugin_is_the_same_but_for_its_port() -> None:
     assert json.loads(spare) == containers["nri-plugin"]
 
 
-def test_registry_is_a_user_that_nobody_else_is() -> None:
+def test_registry_runs_with_a_user_id_of_its_own() -> None:
     contexts = {name: c["securityContext"] for name, c in _containers(_pod()).items()}
 
     assert (contexts["registry"]["runAsUser"], contexts["registry"]["runAsGroup"]) == (61871, 0)
@@ -304,7 +304,7 @@ def test_the_api_token_is_mounted_into_dra_plugin_alone_which_reads_claims_keeps
     ]
 
 
-def test_what_the_account_writes_is_judged_by_policies_that_are_in_force_and_concern_nobody_else() -> None:
+def test_enforced_policies_validate_the_writes_of_our_service_account_only() -> None:
     documents = _documents(KUSTOMIZE / "base/admission.yaml")
     specs = {kind: [d["spec"] for d in documents if d["kind"] == kind] for kind in {d["kind"] for d in documents}}
     account = f"request.userInfo.username.matches('^system:serviceaccount:[^:]+:{_pod()['serviceAccountName']}$')"
@@ -317,7 +317,7 @@ def test_what_the_account_writes_is_judged_by_policies_that_are_in_force_and_con
         assert [condition["expression"] for condition in policy["matchConditions"]] == [account]
 
 
-def test_policy_for_requests_has_the_least_share_of_dra_plugin_and_stops_nobody_by_a_fault() -> None:
+def test_request_policy_has_dra_plugins_minimum_share_and_fails_open() -> None:
     policy = _documents(KUSTOMIZE / "base/requests.yaml")[0]["spec"]
     (memory,) = [v["expression"] for v in policy["variables"] if v["name"] == "memory"]
 

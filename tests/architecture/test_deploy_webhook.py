@@ -20,7 +20,7 @@ def _documents(path):
     return list(yaml.safe_load_all(path.read_text()))
 
 
-def test_the_webhook_is_a_user_that_nobody_else_is_without_any_privilege() -> None:
+def test_webhook_runs_unprivileged_with_a_user_id_of_its_own() -> None:
     pod = _documents(WEBHOOK / "deployment.yaml")[0]["spec"]["template"]["spec"]
     (container,) = pod["containers"]
 
@@ -73,7 +73,7 @@ def test_the_api_server_asks_the_webhook_by_its_service_and_never_about_the_syst
     assert {document["metadata"]["name"] for document in configurations} == {entries.CONFIGURATION}
     for entry in [entry for document in configurations for entry in document["webhooks"]]:
         service = entry["clientConfig"]["service"]
-        # Without a path: the webhook writes one that nobody else knows, and `kubectl apply` leaves it alone.
+        # Without a path: the webhook writes a secret one, and `kubectl apply` leaves it alone.
         assert service == {"namespace": "vgpu-manager", "name": shared.NAME}
         assert entry["namespaceSelector"]["matchExpressions"][:2] == [
             {"key": "kubernetes.io/metadata.name", "operator": "NotIn", "values": ["kube-system", "vgpu-manager"]},

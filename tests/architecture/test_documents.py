@@ -64,7 +64,7 @@ def _metrics() -> dict[str, tuple[str, set[str]]]:
         match node:
             case ast.Call(func=ast.Name(id=kind) | ast.Attribute(attr=kind), args=[ast.Constant(value=str(name)), *rest]):
                 if kind.lower() in {"counter", "gauge", "histogram"}:
-                    lists = [ast.literal_eval(one) for one in rest if isinstance(one, ast.List | ast.Tuple)]
+                    lists = [ast.literal_eval(argument) for argument in rest if isinstance(argument, ast.List | ast.Tuple)]
                     found[name] = kind.lower(), set(*lists)
     return {f"{name}_total" if kind == "counter" else name: (kind, labels) for name, (kind, labels) in found.items()}
 
@@ -172,7 +172,7 @@ def test_troubleshooting_and_runbooks_quote_messages_as_the_code_has_them() -> N
     docstrings = {node.value for node in _syntax() if isinstance(node, ast.Expr)}
     strings = [node for node in _syntax() if isinstance(node, ast.Constant | ast.JoinedStr) and node not in docstrings]
     parts = [node.values if isinstance(node, ast.JoinedStr) else [node] for node in strings]
-    messages = ["".join(str(part.value) if isinstance(part, ast.Constant) else "…" for part in one) for one in parts]
+    messages = ["".join(str(part.value) if isinstance(part, ast.Constant) else "…" for part in pieces) for pieces in parts]
     names = [name for file in KUSTOMIZE.glob("**/*.yaml") for name in re.findall(r"name: (\S+)", file.read_text())]
     known = "\n".join([*messages, *names])
     quoted = _keys("docs/operate/troubleshooting.md") | set(re.findall(r'log for "(.*?)"', DOCUMENTS["docs/operate/alerts.md"]))
@@ -265,7 +265,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/use/simulated-gpus.md": {"--for", "--from-file"},
     }.get(name, set())
     if name == "docs/reference/performance.md":
-        known |= {flag for one in (ROOT / "benchmarks").rglob("*.py") for flag in re.findall(r"--[a-z-]+", one.read_text())}
+        known |= {flag for file in (ROOT / "benchmarks").rglob("*.py") for flag in re.findall(r"--[a-z-]+", file.read_text())}
     if name == "docs/reference/flags.md":
         known |= set(re.findall(r"--[a-z-]+", describe_flags()))
 
@@ -276,16 +276,16 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
 
 def test_every_home_of_a_rule_is_a_module() -> None:
     table = DOCUMENTS["docs/dev/code-map.md"].partition("## Where each rule lives")[2].partition("\n## ")[0]
-    homes = {one for named in re.findall(r"`(vgpu_[a-z_.{},]+)`", table) for one in _spelled_out(named)}
+    homes = {package for named in re.findall(r"`(vgpu_[a-z_.{},]+)`", table) for package in _spelled_out(named)}
 
     assert len(homes) > 10
     assert {home for home in homes if importlib.util.find_spec(home) is None} == set()
 
 
 def _spelled_out(name: str) -> list[str]:
-    """`a.{b,c}` is a.b and a.c."""
+    """Expands `a.{b,c}` to a.b and a.c."""
     before, brace, after = name.partition("{")
-    return [before + one for one in after.removesuffix("}").split(",")] if brace else [name]
+    return [before + suffix for suffix in after.removesuffix("}").split(",")] if brace else [name]
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)

@@ -102,7 +102,7 @@ def test_installer_is_unprivileged_and_sees_no_claims(tmp_path: Path) -> None:
     assert [container["securityContext"] for container in containers] == 3 * [
         {"readOnlyRootFilesystem": True, "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
     ]
-    assert [{mount["mountPath"]: mount["name"] for mount in one.get("volumeMounts", [])} for one in containers] == [
+    assert [{mount["mountPath"]: mount["name"] for mount in container.get("volumeMounts", [])} for container in containers] == [
         {"/staged": "staged"},
         {"/staged": "staged", "/etc/vgpu-manager": "manager", "/etc/vgpu-manager/claims": "no-claims"},
         {},

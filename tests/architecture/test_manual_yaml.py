@@ -23,7 +23,11 @@ VALUES, KUSTOMIZATIONS = examples(Kind.VALUES), examples(Kind.KUSTOMIZATION)
 KEYS = "|".join(yaml.safe_load((CHART / "values.yaml").read_text()))
 # Every KEY=VALUE of our chart, after --set or in prose.
 SETTINGS = sorted(
-    {one for page in PAGES for one in re.findall(rf"(?<![\w./-])(?:{KEYS})(?:\.[\w-]+)*=[\w./-]*\w", page.read_text())}
+    {
+        assignment
+        for page in PAGES
+        for assignment in re.findall(rf"(?<![\w./-])(?:{KEYS})(?:\.[\w-]+)*=[\w./-]*\w", page.read_text())
+    }
     - {"components.NAME=true"}
 )
 # What the text around a setting tells the reader to set too.
@@ -32,7 +36,7 @@ CONTEXT |= {"components.node-hints": "packing.enabled=true", "prometheus.labels"
 
 
 def test_every_yaml_block_is_classified() -> None:
-    assert [one.kind for one in parse_examples("page", "```yaml\nfeatureGate: {}\n```")] == [Kind.UNKNOWN]
+    assert [example.kind for example in parse_examples("page", "```yaml\nfeatureGate: {}\n```")] == [Kind.UNKNOWN]
     assert examples(Kind.UNKNOWN) == {}, "add the block's keys to vgpu_testkit.examples"
     assert [place.partition(":")[0] for place in examples(Kind.OTHER_CHART)] == ["docs/operate/autoscaling.md"]
 
@@ -83,9 +87,9 @@ def test_the_plugins_accept_the_configurations_of_node_pools() -> None:
         "vgpu-dra-plugin": lambda text: parse_configuration(text.encode(), flags=flags),
         "vgpu-device-plugin": lambda text: parse_settings([], {}, text),
     }
-    maps = [one for block in examples(Kind.MANIFESTS).values() for one in block if one["kind"] == "ConfigMap"]
+    maps = [manifest for block in examples(Kind.MANIFESTS).values() for manifest in block if manifest["kind"] == "ConfigMap"]
 
-    parsed = [readers[one["metadata"]["name"]](text) for one in maps for text in one["data"].values()]
+    parsed = [readers[config_map["metadata"]["name"]](text) for config_map in maps for text in config_map["data"].values()]
 
     assert len(parsed) >= 5
 

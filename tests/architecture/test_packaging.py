@@ -41,7 +41,7 @@ def test_every_import_is_a_declared_dependency() -> None:
     graph.remove_module("vgpu_proto.cri")  # an alias for installations that have the simulator
     undeclared = set()
     for package, part in homes.items():
-        declared = {part.name, *(one.name for one in requirements(part))}
+        declared = {part.name, *(requirement.name for requirement in requirements(part))}
         for module in (package, *graph.find_descendants(package)):
             imported = {name.partition(".")[0] for name in graph.find_modules_directly_imported_by(module)}
             for name in imported - sys.stdlib_module_names:
@@ -54,7 +54,12 @@ def test_every_import_is_a_declared_dependency() -> None:
 def test_only_the_kubectl_plugin_is_installed_without_the_clients_and_it_imports_none() -> None:
     graph = grimp.build_graph("vgpu_kubectl", "vgpu_kube", "vgpu_state", include_external_packages=True, cache_dir=None)
     reached = {name.partition(".")[0] for name in graph.find_upstream_modules("vgpu_kubectl", as_package=True)}
-    without = {part.name for part in PARTS for one in requirements(part) if one.name == "vgpu-kube" and not one.extras}
+    without = {
+        part.name
+        for part in PARTS
+        for requirement in requirements(part)
+        if requirement.name == "vgpu-kube" and not requirement.extras
+    }
 
     assert without == {"kubectl-vgpu"}
     assert reached - sys.stdlib_module_names <= {"cel_expr_python", "rich", "vgpu_kube", "vgpu_state", "yaml"}
@@ -65,18 +70,20 @@ def test_root_distribution_is_the_sum_of_the_sub_projects() -> None:
 
     assert packages(WHOLE) == {package for part in PARTS for package in packages(part)} == sources
     assert WHOLE.core.scripts == {name: entry for part in PARTS for name, entry in part.core.scripts.items()}
-    assert set(requirements(WHOLE)) == {one for part in PARTS for one in requirements(part) if one.name not in OURS}
+    assert set(requirements(WHOLE)) == {
+        requirement for part in PARTS for requirement in requirements(part) if requirement.name not in OURS
+    }
 
 
 @pytest.mark.parametrize("project", [WHOLE, *PARTS], ids=lambda project: project.name)
 def test_dependency_is_ours_by_path_or_is_locked(project: ProjectMetadata) -> None:
     locked = dict(re.findall(r"^([\w.-]+)==(\S+)", (ROOT / "requirements.lock").read_text(), re.M))
 
-    for one in requirements(project):
-        if one.name in OURS:
-            assert unquote(one.url) == unquote(OURS[one.name].as_uri())  # hatchling quotes only spaces
+    for requirement in requirements(project):
+        if requirement.name in OURS:
+            assert unquote(requirement.url) == unquote(OURS[requirement.name].as_uri())  # hatchling quotes only spaces
         else:
-            assert locked[one.name] in one.specifier, one
+            assert locked[requirement.name] in requirement.specifier, requirement
 
 
 def test_all_projects_read_the_one_version() -> None:

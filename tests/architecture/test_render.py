@@ -192,7 +192,7 @@ def test_gds_shows_device_plugin_what_it_looks_for(overlay: Path) -> None:
 
     container = _container(objects, "device-plugin")
     mounted = {mount["mountPath"] for mount in container["volumeMounts"]}
-    driver_root = next(one["value"] for one in container["env"] if one["name"] == "CONTAINER_DRIVER_ROOT")
+    driver_root = next(variable["value"] for variable in container["env"] if variable["name"] == "CONTAINER_DRIVER_ROOT")
     assert {f"{driver_root}/run/udev", f"{driver_root}/etc/cufile.json"} <= mounted
 
 

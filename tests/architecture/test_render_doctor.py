@@ -59,24 +59,24 @@ class Installed(Terminal):
         self.objects = {name: [] for name in RESOURCES.split()}
         self.objects["nodes"] = [self.node, {"metadata": {"name": "cpu"}}]
         self.objects["runtimeclasses"] = [{"metadata": {"name": "nvidia"}}]
-        for one in deepcopy(render(parts)):
-            resource = f"{one['kind'].lower()}s".replace("classs", "classes").replace("policys", "policies")
-            self.objects.setdefault(resource, []).append(one)
+        for manifest in deepcopy(render(parts)):
+            resource = f"{manifest['kind'].lower()}s".replace("classs", "classes").replace("policys", "policies")
+            self.objects.setdefault(resource, []).append(manifest)
             if resource in ("daemonsets", "deployments"):
-                self._start(one)
+                self._start(manifest)
         if "gpu-hotplug" in parts:
             self.objects["resourceslices"].append(slice_of("node-a", {"name": "hotplug"}))
 
     def get(self, reference: str) -> Object:
         resource, name = reference.split("/")
-        return next(one for one in self.objects[resource] if one["metadata"]["name"] == name)
+        return next(manifest for manifest in self.objects[resource] if manifest["metadata"]["name"] == name)
 
     def delete(self, *references: str) -> None:
         for reference in references:
             self.objects[reference.partition("/")[0]].remove(self.get(reference))
 
     def findings(self, verdict: str = "wrong", node: str = "") -> list[str]:
-        return [one["said"] for one in json_output(self, doctor, node=node)["findings"] if one["verdict"] == verdict]
+        return [finding["said"] for finding in json_output(self, doctor, node=node)["findings"] if finding["verdict"] == verdict]
 
     def _start(self, controller: Object) -> None:
         name, pod = controller["metadata"]["name"], deepcopy(controller["spec"]["template"])
@@ -174,20 +174,28 @@ def test_deleted_object_is_reported_with_its_effect(tmp_path: Path, deleted: str
 @pytest.mark.parametrize(
     ("reference", "change", "expected"),
     [
-        ("deployments/vgpu-webhook", lambda one: one["spec"].update(replicas=0), Mentions("scaled to 0", "not validated")),
-        ("deployments/vgpu-webhook", lambda one: one["status"].clear(), Mentions("no webhook pod is ready")),
-        ("daemonsets/vgpu-manager", lambda one: one["status"].clear(), Mentions("matches no node", "claims cannot start")),
+        (
+            "deployments/vgpu-webhook",
+            lambda deployment: deployment["spec"].update(replicas=0),
+            Mentions("scaled to 0", "not validated"),
+        ),
+        ("deployments/vgpu-webhook", lambda deployment: deployment["status"].clear(), Mentions("no webhook pod is ready")),
+        (
+            "daemonsets/vgpu-manager",
+            lambda daemon_set: daemon_set["status"].clear(),
+            Mentions("matches no node", "claims cannot start"),
+        ),
         (
             "daemonsets/vgpu-library",
-            lambda one: one["status"].update(desiredNumberScheduled=3),
+            lambda daemon_set: daemon_set["status"].update(desiredNumberScheduled=3),
             Mentions("2 of its 3", "enforcement"),
         ),
-        ("nodes/node-a", lambda one: one["status"].clear(), Mentions("advertises no GPU on node-a")),
-        ("nodes/node-a", lambda one: one["status"].update(allocatable={GPU: "7"}), Mentions("unhealthy", f"1 of 8 {GPU}")),
-        ("pods/vgpu-manager", lambda one: one.update(status={"phase": "Pending"}), Mentions("vgpu-manager", "it is Pending")),
+        ("nodes/node-a", lambda node: node["status"].clear(), Mentions("advertises no GPU on node-a")),
+        ("nodes/node-a", lambda node: node["status"].update(allocatable={GPU: "7"}), Mentions("unhealthy", f"1 of 8 {GPU}")),
+        ("pods/vgpu-manager", lambda pod: pod.update(status={"phase": "Pending"}), Mentions("vgpu-manager", "it is Pending")),
         (
             "mutatingwebhookconfigurations/vgpu-manager",
-            lambda one: one["webhooks"][0]["clientConfig"]["service"].update(namespace="elsewhere"),
+            lambda configuration: configuration["webhooks"][0]["clientConfig"]["service"].update(namespace="elsewhere"),
             Mentions("old-names", "Service or caBundle"),
         ),
     ],
@@ -203,7 +211,7 @@ def test_outage_is_reported_once(tmp_path: Path, reference: str, change: Callabl
 def test_deleted_webhook_entry_is_reported(tmp_path: Path, entry: str) -> None:
     installed, name = Installed(tmp_path), f"{entry}.manager.nvidia.com"
     configuration = installed.get("validatingwebhookconfigurations/vgpu-manager")
-    configuration["webhooks"] = [one for one in configuration["webhooks"] if one["name"] != name]
+    configuration["webhooks"] = [entry for entry in configuration["webhooks"] if entry["name"] != name]
 
     assert installed.findings() == [Mentions("lacks the entry", name)]
 
@@ -212,7 +220,9 @@ def _with_packing(folder: Path) -> Installed:
     """An installation whose webhook has given each entry a path and a CA."""
     installed = Installed(folder, f"{FULL} packing")
     for kind in ("validating", "mutating"):
-        for entry in (entry for one in installed.objects[f"{kind}webhookconfigurations"] for entry in one["webhooks"]):
+        for entry in (
+            entry for configuration in installed.objects[f"{kind}webhookconfigurations"] for entry in configuration["webhooks"]
+        ):
             entry["clientConfig"]["service"]["path"] = f"/secret/{entry['name']}"
             entry["clientConfig"]["caBundle"] = base64.b64encode(b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END").decode()
     return installed

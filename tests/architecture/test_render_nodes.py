@@ -46,27 +46,33 @@ def _render(overlay: Path, components: Iterable[str], *, on: str = "overlays/pro
 
 
 def _pods(objects: list[Object]) -> dict[str, Object]:
-    return {one["metadata"]["name"]: one["spec"]["template"]["spec"] for one in objects if one["kind"] == "DaemonSet"}
+    return {
+        manifest["metadata"]["name"]: manifest["spec"]["template"]["spec"]
+        for manifest in objects
+        if manifest["kind"] == "DaemonSet"
+    }
 
 
 def _env(pod: Object) -> dict[str, str]:
-    return {one["name"]: one["value"] for one in pod["containers"][0]["env"] if "$(" not in one.get("value", "$(")}
+    return {
+        variable["name"]: variable["value"] for variable in pod["containers"][0]["env"] if "$(" not in variable.get("value", "$(")
+    }
 
 
 def _mounts(pod: Object, word: str = "") -> dict[str, str]:
     """The host paths with this word, and where the first container has each."""
-    host = {one["name"]: one["hostPath"]["path"] for one in pod["volumes"] if "hostPath" in one}
+    host = {volume["name"]: volume["hostPath"]["path"] for volume in pod["volumes"] if "hostPath" in volume}
     mounts = pod["containers"][0]["volumeMounts"]
     return {host[m["name"]]: m["mountPath"] for m in mounts if m["name"] in host and word in host[m["name"]]}
 
 
 def _host_paths(objects: list[Object]) -> set[str]:
-    return {one["hostPath"]["path"] for pod in _pods(objects).values() for one in pod["volumes"] if "hostPath" in one}
+    return {volume["hostPath"]["path"] for pod in _pods(objects).values() for volume in pod["volumes"] if "hostPath" in volume}
 
 
 def _guarded(objects: list[Object]) -> list[str]:
     (expression,) = [
-        v["expression"] for one in objects for v in one.get("spec", {}).get("variables", ()) if v["name"] == "private"
+        v["expression"] for manifest in objects for v in manifest.get("spec", {}).get("variables", ()) if v["name"] == "private"
     ]
     return re.findall("'([^']+)'", expression.replace("' + '", ""))
 
@@ -100,7 +106,7 @@ def test_overlay_can_still_patch_the_released_prestop_hook(overlay: Path) -> Non
 
     objects = _render(overlay, ["gpu-operator"], patches=[{"patch": json.dumps(patch)}])
 
-    assert "ContainerLifecycle" not in {one["kind"] for one in objects}
+    assert "ContainerLifecycle" not in {manifest["kind"] for manifest in objects}
 
 
 @pytest.mark.parametrize(
@@ -161,7 +167,7 @@ def test_gke_has_the_driver_in_its_own_directory_and_the_device_nodes_in_dev(ove
 
 @pytest.mark.parametrize(("components", "port"), [([], 9443), (["gke-cos"], 10250)])
 def test_on_gke_the_webhook_listens_on_a_port_that_the_firewall_allows(overlay: Path, components: list[str], port: int) -> None:
-    (deployment,) = (one for one in _render(overlay, components) if one["kind"] == "Deployment")
+    (deployment,) = (manifest for manifest in _render(overlay, components) if manifest["kind"] == "Deployment")
     (webhook,) = deployment["spec"]["template"]["spec"]["containers"]
 
     assert webhook["ports"] == [{"name": "reviews", "containerPort": port}, {"name": "http-webhook", "containerPort": 9406}]
@@ -174,7 +180,9 @@ def test_on_gke_the_webhook_listens_on_a_port_that_the_firewall_allows(overlay: 
 def test_every_webhook_configuration_opts_out_of_the_admissions_enforcer_of_aks(overlay: Path) -> None:
     objects = _render(overlay, ["old-names", "packing"])
 
-    annotations = [one["metadata"]["annotations"] for one in objects if one["kind"].endswith("WebhookConfiguration")]
+    annotations = [
+        manifest["metadata"]["annotations"] for manifest in objects if manifest["kind"].endswith("WebhookConfiguration")
+    ]
     assert annotations == [{"admissions.enforcer/disabled": "true"}] * 4
 
 
@@ -207,7 +215,11 @@ def test_stop_overruns_adds_its_flag_and_a_writable_cgroup_mount_but_no_capabili
 
 
 def _quotas(objects: list[Object]) -> dict[str, str]:
-    return {one["metadata"]["name"]: one["spec"]["hard"]["pods"] for one in objects if one["kind"] == "ResourceQuota"}
+    return {
+        manifest["metadata"]["name"]: manifest["spec"]["hard"]["pods"]
+        for manifest in objects
+        if manifest["kind"] == "ResourceQuota"
+    }
 
 
 @pytest.mark.parametrize(

@@ -53,15 +53,18 @@ def test_only_pods_with_host_paths_need_an_scc_of_ours(objects: dict[str, Object
 
 
 def test_each_account_may_use_only_its_own_scc(objects: dict[str, Object]) -> None:
-    accounts = ["default", *(one["metadata"]["name"] for one in objects.values() if one["kind"] == "ServiceAccount")]
+    accounts = [
+        "default",
+        *(manifest["metadata"]["name"] for manifest in objects.values() if manifest["kind"] == "ServiceAccount"),
+    ]
 
     for account in accounts:
-        names = [one["metadata"]["name"] for one in openshift.usable(objects.values(), account, NAMESPACE)]
+        names = [manifest["metadata"]["name"] for manifest in openshift.usable(objects.values(), account, NAMESPACE)]
         assert names == ["restricted-v2", *([f"{account}-host"] if f"DaemonSet/{account}" in objects else [])]
 
 
 def test_each_permission_of_an_scc_is_needed(objects: dict[str, Object]) -> None:
-    for key, scc in ((key, one) for key, one in objects.items() if one["kind"] == SCC):
+    for key, scc in ((key, manifest) for key, manifest in objects.items() if manifest["kind"] == SCC):
         narrower = dict(_narrower(scc))
 
         assert len(narrower) >= 5
@@ -69,7 +72,7 @@ def test_each_permission_of_an_scc_is_needed(objects: dict[str, Object]) -> None
 
 
 def test_an_scc_restricts_all_that_its_pods_leave_unused(objects: dict[str, Object]) -> None:
-    for scc in (one for one in objects.values() if one["kind"] == SCC):
+    for scc in (manifest for manifest in objects.values() if manifest["kind"] == SCC):
         assert scc["seLinuxContext"] == {"type": "MustRunAs", "seLinuxOptions": {"type": "spc_t", "level": "s0"}}
         assert scc["runAsUser"]["type"] in ("MustRunAs", "MustRunAsRange")
         assert scc["requiredDropCapabilities"] == ([] if scc["allowPrivilegedContainer"] else ["ALL"])
@@ -101,7 +104,9 @@ def test_the_examples_and_recipes_fit_the_default_scc() -> None:
     files = [*ROOT.glob("examples/**/*.yaml"), *ROOT.glob("recipes/**/*.yaml")]
     specs = [spec for file in files for spec in _pod_specs(list(yaml.safe_load_all(file.read_text())))]
 
-    users = {one["securityContext"]["runAsUser"] for spec in specs for one in admit({"spec": spec})["spec"]["containers"]}
+    users = {
+        container["securityContext"]["runAsUser"] for spec in specs for container in admit({"spec": spec})["spec"]["containers"]
+    }
 
     assert len(specs) >= 15
     assert users == {FIRST_UID}
@@ -116,7 +121,7 @@ def _kustomize(folder: Path, overlay: str, components: list[str]) -> dict[str, O
 
 def _pods(objects: dict[str, Object]) -> dict[str, Object]:
     kinds = ("DaemonSet", "Deployment", "Job", "Pod")
-    return {key: one["spec"].get("template", one) for key, one in objects.items() if one["kind"] in kinds}
+    return {key: manifest["spec"].get("template", manifest) for key, manifest in objects.items() if manifest["kind"] in kinds}
 
 
 def _admit(objects: dict[str, Object], pod: Object) -> Object:
@@ -137,7 +142,7 @@ def _narrower(scc: Object) -> Iterator[tuple[str, Object]]:
     yield from ((field, {field: False}) for field, value in scc.items() if field.startswith("allow") and value is True)
     for field in ("allowedCapabilities", "seccompProfiles", "volumes"):
         for item in set(scc[field]) - {"hostPath"}:  # allowHostDirVolumePlugin decides that one
-            yield item, {field: [one for one in scc[field] if one != item]}
+            yield item, {field: [entry for entry in scc[field] if entry != item]}
     if "uidRangeMax" in (user := scc["runAsUser"]):
         yield "first UID", {"runAsUser": user | {"uidRangeMin": user["uidRangeMin"] + 1}}
         yield "last UID", {"runAsUser": user | {"uidRangeMax": user["uidRangeMax"] - 1}}

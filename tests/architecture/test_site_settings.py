@@ -85,7 +85,11 @@ def changed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 
 
 def _pods(objects: list[Object]) -> dict[str, Object]:
-    return {one["metadata"]["name"]: one["spec"]["template"]["spec"] for one in objects if "template" in one.get("spec", ())}
+    return {
+        manifest["metadata"]["name"]: manifest["spec"]["template"]["spec"]
+        for manifest in objects
+        if "template" in manifest.get("spec", ())
+    }
 
 
 def _strings(value: object, path: str = "") -> Iterator[tuple[str, str]]:
@@ -113,7 +117,7 @@ def test_namespace_alone_leaves_no_reference_to_the_default(overlay: Overlay) ->
     objects = overlay.render(FEATURES, namespace="gpu-system")
 
     in_text = r"serviceaccounts?:vgpu-manager|(namespace|-n)\W+vgpu-manager|vgpu-manager\.svc"
-    assert [one["metadata"]["name"] for one in objects if one["kind"] == "Namespace"] == ["gpu-system"]
+    assert [manifest["metadata"]["name"] for manifest in objects if manifest["kind"] == "Namespace"] == ["gpu-system"]
     assert _values(objects, at=r"\.namespace$") == {"gpu-system"}
     assert _values(objects, at="(?i)namespace", matching="vgpu-manager") == set()
     assert _values(objects, matching=in_text) == set()
@@ -125,14 +129,16 @@ def test_a_namespace_that_is_managed_elsewhere_is_omitted_and_still_exempt(overl
 
     objects = overlay.render(["reserved-nvidia-runtime"], namespace="gpu-system", **documented)
 
-    assert "Namespace" not in {one["kind"] for one in objects}
+    assert "Namespace" not in {manifest["kind"] for manifest in objects}
     assert _values(objects, at="namespaceSelector", matching="^v?gpu-") == {"gpu-system"}
 
 
 def test_pods_keep_the_service_accounts_that_hold_users_pull_secrets(overlay: Overlay) -> None:
     objects = overlay.render(FEATURES, namespace="gpu-system")
 
-    subjects = {one["metadata"]["name"]: one["subjects"] for one in objects if one["kind"] == "ClusterRoleBinding"}
+    subjects = {
+        manifest["metadata"]["name"]: manifest["subjects"] for manifest in objects if manifest["kind"] == "ClusterRoleBinding"
+    }
     accounts = {name: pod.get("serviceAccountName", "default") for name, pod in _pods(objects).items()}
     assert accounts == {
         **dict.fromkeys(("vgpu-device-plugin", "vgpu-gpu-setup", "vgpu-monitor", "vgpu-mps"), "default"),
@@ -167,7 +173,7 @@ def test_all_pods_tolerate_the_taint_and_node_pods_follow_the_selector(changed: 
     operator = {"nvidia.com/gpu.deploy.client": "true"} if _values(changed, matching="^operator-run$") else {}
 
     for name, pod in pods.items():
-        others = [one for one in pod["tolerations"] if not one.get("key", "").startswith("startup-taint.")]
+        others = [toleration for toleration in pod["tolerations"] if not toleration.get("key", "").startswith("startup-taint.")]
         assert others in ([{"key": "dedicated", "operator": "Exists"}], [{"operator": "Exists"}]), name
     assert pods.pop("vgpu-webhook")["nodeSelector"] == {"kubernetes.io/os": "linux"}
     for name, pod in pods.items():
@@ -219,7 +225,7 @@ def test_users_annotations_and_workloads_are_kept(overlay: Overlay) -> None:
 
     objects = overlay.render(["site"], SETTINGS, resources=["lower", "site.yaml"])
 
-    assert [one["metadata"]["annotations"] for one in objects if one["kind"] == "DaemonSet"] == [{"team": "7"}] * 2
+    assert [manifest["metadata"]["annotations"] for manifest in objects if manifest["kind"] == "DaemonSet"] == [{"team": "7"}] * 2
     assert _pods(objects)["own"] == {}
 
 
@@ -280,7 +286,7 @@ def test_a_combination_that_cannot_work_fails(overlay: Overlay, on: str, compone
 
 
 def _unordered(objects: list[Object]) -> list[list[tuple[str, str]]]:
-    return [sorted(_strings(one)) for one in objects]
+    return [sorted(_strings(manifest)) for manifest in objects]
 
 
 @pytest.mark.parametrize(("last", "guard"), [("site", "../order/"), ("gke-cos", "../order/check"), ("k0s", "../order/check")])
@@ -333,7 +339,11 @@ def test_the_shipped_overlay_renders_with_all_examples_uncommented(overlay: Over
 def test_every_container_has_resource_requests(changed: list[Object]) -> None:
     containers = [container for pod in _pods(changed).values() for container in pod["containers"]]
 
-    assert [one["name"] for one in containers if set(one.get("resources", {}).get("requests", ())) != {"cpu", "memory"}] == []
+    assert [
+        container["name"]
+        for container in containers
+        if set(container.get("resources", {}).get("requests", ())) != {"cpu", "memory"}
+    ] == []
 
 
 def test_args_are_left_to_users_and_hotplug_survives_them(overlay: Overlay) -> None:

@@ -30,8 +30,8 @@ def _build(folder: Path, *components: str, on: str = "overlays/production", **si
 
 
 def _tolerations(objects: dict[str, Object], kind: str = "DaemonSet") -> dict[str, list[Object]]:
-    found = (one for one in objects.values() if one["kind"] == kind)
-    return {one["metadata"]["name"]: one["spec"]["template"]["spec"].get("tolerations") or [] for one in found}
+    found = (manifest for manifest in objects.values() if manifest["kind"] == kind)
+    return {workload["metadata"]["name"]: workload["spec"]["template"]["spec"].get("tolerations") or [] for workload in found}
 
 
 def _tolerating(objects: dict[str, Object]) -> list[str]:

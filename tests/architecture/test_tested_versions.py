@@ -12,11 +12,11 @@ def _tested(name: str) -> set[str]:
     """The versions in the "Tested" rows of the compatibility page that start with this name."""
     page = (ROOT / "docs/reference/compatibility.md").read_text()
     cells = re.findall(rf"(?m)^\| {name} ([^|]*)\| Tested ", page)
-    return {one for cell in cells for one in re.findall(r"\d[\d.]*\d(?:-rc\.\d+)?", cell)}
+    return {version for cell in cells for version in re.findall(r"\d[\d.]*\d(?:-rc\.\d+)?", cell)}
 
 
 def _found(pattern: str, files: str) -> set[str]:
-    return {one for path in ROOT.glob(files) for one in re.findall(pattern, path.read_text())}
+    return {version for path in ROOT.glob(files) for version in re.findall(pattern, path.read_text())}
 
 
 def test_tested_kubernetes_releases_are_built() -> None:
@@ -24,7 +24,7 @@ def test_tested_kubernetes_releases_are_built() -> None:
 
 
 def test_minimum_kubernetes_release_is_the_oldest_tested_one_and_stays_pinned() -> None:
-    oldest = {min(_tested("Kubernetes"), key=lambda version: [int(one) for one in re.findall(r"\d+", version)])}
+    oldest = {min(_tested("Kubernetes"), key=lambda version: [int(number) for number in re.findall(r"\d+", version)])}
 
     assert _found(r"Minimum versions:\*\* Kubernetes ([\d.]+)", "README.md") == oldest
     assert _found(r"\* Kubernetes ([\d.]+) or newer", "docs/operate/install.md") == oldest
@@ -32,7 +32,7 @@ def test_minimum_kubernetes_release_is_the_oldest_tested_one_and_stays_pinned() 
 
 
 def test_tested_allocators_are_built() -> None:
-    built = {f"1.{one}" for one in _found(r" v0\.(\S+)", "tests/schedulers/releases.sum")}
+    built = {f"1.{minor}" for minor in _found(r" v0\.(\S+)", "tests/schedulers/releases.sum")}
 
     assert _tested("The scheduler's DRA allocator of") == built
 
@@ -42,7 +42,7 @@ def test_tested_containerd_releases_are_installed() -> None:
     built = _found(r"containerd/containerd/v2 v(\S+)", "tests/containerd/go.mod")
 
     # Debian chooses the minor version of "2". tests/containerd/test_runtime.py compares that with the page.
-    assert {re.sub(r"^2\.\d+$", "2", one) for one in _tested("containerd")} == packaged | built
+    assert {re.sub(r"^2\.\d+$", "2", version) for version in _tested("containerd")} == packaged | built
     assert _found(r"(?s)Minimum versions:.*?containerd\s([\d.]+)", "README.md") == {min(packaged)}
 
 
