@@ -28,7 +28,7 @@ def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Chrome]:
 
 @pytest.fixture
 def page(browser: Chrome) -> Iterator[Page]:
-    """A page that is served. The browser must have had nothing to complain about, such as a script that it has refused."""
+    """Yields a served page. The browser must log no error, such as a blocked script."""
     page = Page(browser)
     browser.get_log("browser")
     with page.served():

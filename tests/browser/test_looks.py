@@ -12,8 +12,8 @@ XID = {"key": "manager.nvidia.com/xid", "value": "79", "effect": "NoSchedule"}
 def test_every_text_can_be_read(page: Page) -> None:
     devices = [share_device(number, taints=(XID,) if number == 7 else ()) for number in range(8)]
     claims = [claim(f"c{number}", f"pod-{number}", device=f"vgpu-{number % 8}", gib=13, cores=20) for number in range(64)]
-    for number, one in enumerate(claims):
-        one["metadata"]["namespace"] = f"team-{number // 8}"
+    for number, resource_claim in enumerate(claims):
+        resource_claim["metadata"]["namespace"] = f"team-{number // 8}"
     page.change(read_cluster([slice_of("node-a", *devices)], claims), waiting=[{"pod": "a/b", "reasons": ["it is large"]}])
     page.open()
 

@@ -158,7 +158,7 @@ def test_another_page_in_the_same_browser_gets_nothing(page: Page) -> None:
         other.shutdown()
 
     assert got == "TypeError: Failed to fetch"
-    page.browser.get_log("browser")  # it tells of the refusal
+    page.browser.get_log("browser")  # it logs the rejection
 
 
 def test_the_keyboard_reaches_each_part_and_its_details(page: Page) -> None:
@@ -272,4 +272,4 @@ def test_the_page_says_that_the_program_has_ended(page: Page) -> None:
 
     page.wait(lambda: page.texts("#connection") == ["kubectl vgpu ui has exited: restart it."])
     assert page.texts(".node h2") == ["node-a", "node-b"]
-    page.browser.get_log("browser")  # it says that nobody answers
+    page.browser.get_log("browser")  # it logs the failed connection
