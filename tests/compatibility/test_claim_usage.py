@@ -54,7 +54,9 @@ def test_version_1_is_written_with_sorted_keys_and_without_spaces() -> None:
 def test_data_of_256_pods_fits_the_api_and_keeps_running_pods_whole() -> None:
     pods = [replace(READING, pod=f"pod-{number}", has_exited=number < 200) for number in range(256)]
 
-    data = encode_data([*pods, *(replace(one, container="side") for one in pods)], time_s=0)
+    data = encode_data([*pods, *(replace(container, container="side") for container in pods)], time_s=0)
 
     assert len(data) <= 10240
-    assert [one.pod for one in decode_data(json.loads(data))[1]] == [f"pod-{200 + number // 2}" for number in range(24)]
+    assert [container.pod for container in decode_data(json.loads(data))[1]] == [
+        f"pod-{200 + number // 2}" for number in range(24)
+    ]

@@ -59,11 +59,12 @@ _GPUS = (h100(0), h100(1), _PARTITIONED, dynamic_gpu(3), _WITHOUT_GPU_SETUP)
 _BOARDS = ("t4-16gb", "l40s", "a30x1", "a100-40gb", "h100-80gb", "h200", "b200")
 _NODES = {
     "mixed": _GPUS,
-    **{one: (plain_gpu(0, one), dynamic_gpu(1, one), *static_gpus(one, first_index=2)) for one in _BOARDS},
+    **{board: (plain_gpu(0, board), dynamic_gpu(1, board), *static_gpus(board, first_index=2)) for board in _BOARDS},
     "rtx-pro-6000 without MIG": (plain_gpu(0, "rtx-pro-6000"),),
 }
 _FEATURES = [
-    {"has_counters": one, "has_taints": other, "has_informing_taints": other} for one, other in product([True, False], repeat=2)
+    {"has_counters": has_counters, "has_taints": has_taints, "has_informing_taints": has_taints}
+    for has_counters, has_taints in product([True, False], repeat=2)
 ]
 _CASES = [
     *product(
@@ -90,7 +91,7 @@ def test_a_node_publishes_the_slices_of_the_last_release(tmp_path: Path) -> None
     released, today = _published(*tmp_path.glob("*/*/src")), _published()
 
     assert (released["source"].startswith(str(tmp_path)), today["source"].startswith(str(tmp_path))) == (True, False)
-    assert [len(one.get("devices", ())) for one in released["slices"][0]] == [0, 2, 2, 2, 0, 1]
+    assert [len(spec.get("devices", ())) for spec in released["slices"][0]] == [0, 2, 2, 2, 0, 1]
     for case, before, now in zip(_CASES, released["slices"], today["slices"], strict=True):
         assert now == _with_spread(before), case
 

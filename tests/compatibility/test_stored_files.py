@@ -121,7 +121,7 @@ def test_record_3_has_its_eager_partition_and_compatibility_mode(stored: Path, c
 
     (partition,) = eager.partitions
     assert (eager.pod.name, eager.pod.uid, partition.requests) == ("two-workers-0", POD_UID, ("gpu",))
-    assert [(one.name, one.kind.value) for one in partition.containers] == [("warm", "app")]
+    assert [(container.name, container.kind.value) for container in partition.containers] == [("warm", "app")]
     assert partition.register_uuid == limits.register_uuid
     assert records.decode_record(_read(stored / commit, CGROUP_MODE, "claim.json")).compatibility == 101
 
@@ -193,7 +193,7 @@ def test_record_6_has_its_dynamic_mig_device_sharing_and_admin_access(stored: Pa
     mig, _, _, *watched = record.results
     (daemon,) = record.sharing.mps
     assert (mig.device, mig.is_dynamic, mig.mig_uuid) == ("gpu-3-mig-9-4-4", True, "MIG-5e5a3bb1-7d0c-4d58-9c1a-000900040003")
-    assert [(one.device, one.gpu_uuid, one.occupies) for one in watched] == [("admin", f"{GPU}{n}", False) for n in range(8)]
+    assert [(held.device, held.gpu_uuid, held.occupies) for held in watched] == [("admin", f"{GPU}{n}", False) for n in range(8)]
     assert record.sharing.time_slices == ((f"{GPU}4", "Long"),)
     assert daemon == DaemonPlan(gpus=(f"{GPU}5",), memory_mib=(10240,), thread_percent=50)
     name = f"dra/{SET_UP.uid}-0"

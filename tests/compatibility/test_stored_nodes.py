@@ -85,7 +85,7 @@ async def test_dra_plugin_keeps_serves_and_unprepares_the_claims_of(
 
     states = {uid: claim["state"] for uid, claim in (await bench.dra.debug("claims")).items()}
     assert states == {claim.uid: "prepared" for claim in claims}
-    holders = {one["container_id"] for one in await bench.dra.debug("partitions") if one["started"]}
+    holders = {partition["container_id"] for partition in await bench.dra.debug("partitions") if partition["started"]}
     assert holders == {container.runtime_id for container in containers}
     assert [uuid[-1] for uuid, gpu in (await bench.dra.debug("health"))["gpus"].items() if gpu["taints"]] == tainted
     assert {file: file.read_bytes() for file in before} == before
