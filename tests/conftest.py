@@ -52,7 +52,7 @@ def virtual_time() -> VirtualTime:
 async def no_task_is_left(request: pytest.FixtureRequest) -> AsyncIterator[None]:
     """Fails a test whose event loop reported a fault or still has tasks at the end.
 
-    Without it a leaked task and an exception that nobody retrieved pass, also with filterwarnings=error. To see where a
+    Without it a leaked task and an unretrieved exception pass, also with filterwarnings=error. To see where a
     task was created, enable asyncio's debug mode with PYTHONASYNCIODEBUG=1.
     """
     loop = asyncio.get_running_loop()
