@@ -82,7 +82,7 @@ async def test_nothing_inside_changes_what_binds_the_container(node: VgpuNode, u
     pod = await node.run_pod()
     container = await node.cri.run_container(pod, node.spec(claim, **_USERS[user]))
     await node.cri.sh(container, "echo forged > /tmp/forged; mkdir /tmp/forged-folder; touch /tmp/forged-folder/vgpu.config")
-    freeze(node.stack.registry)  # every ten seconds it lists the container's processes anew
+    freeze(node.stack.registry)  # it lists the container's processes every ten seconds
     on_host, inside = _on_host(node), await _inside(node, container)
 
     succeeded = []

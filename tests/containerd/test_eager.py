@@ -1,4 +1,4 @@
-"""Containers on a node without NRI, in client mode: which registrations are refused, and what a container cannot change."""
+"""Containers on a node without NRI, in client mode: which registrations are rejected, and what a container cannot change."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def services(services: Stack, containerd_process: Containerd) -> Stack:
     return ways.set_up(services, containerd_process, ways.WITHOUT_NRI)
 
 
-async def test_second_live_container_of_a_partition_is_refused_when_it_registers(node: VgpuNode) -> None:
+async def test_second_live_container_of_a_partition_is_rejected_when_it_registers(node: VgpuNode) -> None:
     pod = PodManifest(containers=(Consumer(name="init", kind="init"), Consumer(name="app")))
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"), pods=(pod,))
     sandbox = await node.run(pod)
@@ -45,7 +45,7 @@ async def test_second_live_container_of_a_partition_is_refused_when_it_registers
     assert (await node.load_library(second)).exit_code == 0
 
 
-async def test_uuid_that_was_copied_into_another_pod_registers_nobody(node: VgpuNode) -> None:
+async def test_uuid_copied_into_another_pod_registers_no_container(node: VgpuNode) -> None:
     owner = PodManifest(name="owner", containers=(Consumer(uses={"theirs": ()}),))
     thief = PodManifest(name="thief", containers=(Consumer(uses={"mine": ()}),))
     theirs = await node.prepare(Share(request="gpu", device="vgpu-5"), name="theirs", pods=(owner,))
@@ -82,8 +82,8 @@ async def test_uuid_of_another_container_of_the_pod_registers_only_that_one(node
     assert refused.exit_code == 1
     assert "/etc/vgpu-manager/config" in await _last_refusal(node)
     assert await node.stack.dra.debug("partitions") == []
-    assert [(await node.load_library(one)).exit_code for one in (train, serve)] == [0, 0]
-    assert {one["container_id"] for one in await node.stack.dra.debug("partitions")} == {train, serve}
+    assert [(await node.load_library(container)).exit_code for container in (train, serve)] == [0, 0]
+    assert {partition["container_id"] for partition in await node.stack.dra.debug("partitions")} == {train, serve}
 
 
 async def test_container_cannot_change_its_limits_and_has_scratch_of_its_own(node: VgpuNode) -> None:
@@ -177,7 +177,7 @@ async def test_container_has_its_names_in_its_env_whatever_the_user_set(node: Vg
     assert [entry for entry in env if entry.startswith(tuple(settings))] == [f"{name}=" for name in settings]
 
 
-async def test_user_without_rights_on_a_read_only_root_registers(node: VgpuNode) -> None:
+async def test_unprivileged_user_on_a_read_only_root_registers(node: VgpuNode) -> None:
     _, container = await _running(node, run_as_user=1000, run_as_group=1000, readonly_rootfs=True)
 
     assert (await node.load_library(container)).exit_code == 0
@@ -220,6 +220,6 @@ async def _holds_a_call(node: VgpuNode) -> bool:
 
 
 async def _last_refusal(node: VgpuNode, *, back: int = 0) -> str:
-    """The reason of registry's last refusal, or of the one `back` refusals before it."""
+    """Returns the reason of registry's last rejection, or of the one `back` rejections before it."""
     refused = [entry for entry in await node.stack.registry.debug("registrations") if entry["verdict"] != "ok"]
     return str(refused[-1 - back]["reason"])

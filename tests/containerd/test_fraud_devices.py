@@ -27,7 +27,7 @@ async def test_another_gpus_node_is_found_under_any_name(node: VgpuNode, claim: 
     await assert_correct_container_works(node, claim, pod)
 
 
-async def test_privileged_container_is_refused(node: VgpuNode, claim: Manifest) -> None:
+async def test_privileged_container_is_rejected(node: VgpuNode, claim: Manifest) -> None:
     pod = await node.run_pod(privileged=True)
 
     reason = await refused(node, pod, node.spec(claim, privileged=True), status=Status.FAILED_PRECONDITION)
@@ -48,7 +48,7 @@ async def test_container_that_may_change_its_mounts_does_not_start(node: VgpuNod
     await assert_correct_container_works(node, claim, pod)
 
 
-async def test_runtime_handler_that_is_not_listed_is_refused(node: VgpuNode, claim: Manifest) -> None:
+async def test_runtime_handler_that_is_not_listed_is_rejected(node: VgpuNode, claim: Manifest) -> None:
     pod = await node.run_pod(runtime_handler="sandboxed")
 
     reason = await refused(node, pod, node.spec(claim), status=Status.FAILED_PRECONDITION)
@@ -58,7 +58,7 @@ async def test_runtime_handler_that_is_not_listed_is_refused(node: VgpuNode, cla
     await assert_correct_container_works(node, claim, await node.run_pod("plain"))
 
 
-async def test_container_name_that_is_no_label_is_refused(node: VgpuNode, claim: Manifest) -> None:
+async def test_container_name_that_is_not_a_dns_label_is_rejected(node: VgpuNode, claim: Manifest) -> None:
     pod = await node.run_pod()
 
     reason = await refused(node, pod, node.spec(claim, name="../../escape"), status=Status.INVALID_ARGUMENT)
@@ -67,7 +67,7 @@ async def test_container_name_that_is_no_label_is_refused(node: VgpuNode, claim:
     await assert_correct_container_works(node, claim, pod)
 
 
-async def test_registration_for_another_pod_is_refused(node: VgpuNode, claim: Manifest) -> None:
+async def test_registration_for_another_pod_is_rejected(node: VgpuNode, claim: Manifest) -> None:
     victims_claim = await node.prepare(Share(request="gpu", device="vgpu-6"), name="victims")
     pod, victim = await node.run_pod(), await node.run_pod("victim")
     liar = await node.cri.run_container(pod, node.spec(claim))

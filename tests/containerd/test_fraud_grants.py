@@ -10,7 +10,7 @@ from vgpu_testkit.containerd.refusals import HALF, assert_correct_container_work
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
 
 
-async def test_copied_grant_without_its_gpu_is_refused(node: VgpuNode, claim: Manifest) -> None:
+async def test_copied_grant_without_its_gpu_is_rejected(node: VgpuNode, claim: Manifest) -> None:
     pod, thief = await node.run_pod(), await node.run_pod("thief")
     holder = await node.cri.run_container(pod, node.spec(claim))
     stolen = await _grants_inside(node, holder)
@@ -36,7 +36,7 @@ async def test_copied_grant_used_after_its_holder_does_not_start_without_our_mou
     assert await node.slices(again) == HALF
 
 
-async def test_made_up_nonce_is_refused(node: VgpuNode, claim: Manifest) -> None:
+async def test_forged_nonce_is_rejected(node: VgpuNode, claim: Manifest) -> None:
     pod = await node.run_pod()
     ((key, value),) = node.grant_env(claim, "gpu").items()
     forged = {key: value[:-32] + "0123456789abcdef" * 2}
@@ -47,7 +47,7 @@ async def test_made_up_nonce_is_refused(node: VgpuNode, claim: Manifest) -> None
     await assert_correct_container_works(node, claim, pod)
 
 
-async def test_second_live_container_on_one_request_is_refused_with_both_names(node: VgpuNode, claim: Manifest) -> None:
+async def test_second_live_container_on_one_request_is_rejected_with_both_names(node: VgpuNode, claim: Manifest) -> None:
     pod, second = await node.run_pod("first"), await node.run_pod("second")
     holder = await node.cri.run_container(pod, node.spec(claim, name="one"))
 

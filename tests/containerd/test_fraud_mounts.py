@@ -23,7 +23,7 @@ from vgpu_testkit.containerd.vgpu_node import VgpuNode
 _CONFIG = "/etc/vgpu-manager/config"
 
 
-async def test_users_mount_over_ours_is_refused(node: VgpuNode, claim: Manifest, tmp_path: Path) -> None:
+async def test_user_mount_over_ours_is_rejected(node: VgpuNode, claim: Manifest, tmp_path: Path) -> None:
     """The slash at the end keeps the runtime from replacing the mount by ours, as it does in the next test."""
     pod = await node.run_pod()
     spec = node.spec(claim, mounts=(Mount(f"{_CONFIG}/", tmp_path),))
@@ -35,7 +35,7 @@ async def test_users_mount_over_ours_is_refused(node: VgpuNode, claim: Manifest,
 
 
 async def test_users_mount_exactly_at_ours_is_replaced_by_ours(node: VgpuNode, claim: Manifest, tmp_path: Path) -> None:
-    """The runtime replaces it before it asks nri-plugin, so nothing can be refused."""
+    """The runtime replaces the mount before it calls nri-plugin, so there is nothing to reject."""
     (tmp_path / "forged").mkdir()
     pod = await node.run_pod()
 
@@ -46,7 +46,7 @@ async def test_users_mount_exactly_at_ours_is_replaced_by_ours(node: VgpuNode, c
     assert (await node.register(container, pod_uid=pod.spec.uid)).exit_code == 0
 
 
-async def test_read_only_volume_on_tmp_is_refused(node: VgpuNode, claim: Manifest, tmp_path: Path) -> None:
+async def test_read_only_volume_on_tmp_is_rejected(node: VgpuNode, claim: Manifest, tmp_path: Path) -> None:
     pod = await node.run_pod()
     spec = node.spec(claim, mounts=(Mount("/tmp", tmp_path, readonly=True),))
 
@@ -56,7 +56,7 @@ async def test_read_only_volume_on_tmp_is_refused(node: VgpuNode, claim: Manifes
     await assert_correct_container_works(node, claim, pod)
 
 
-async def test_volume_that_reaches_the_nodes_own_files_through_a_link_is_refused(
+async def test_volume_that_reaches_private_node_files_through_a_symlink_is_rejected(
     node: VgpuNode, claim: Manifest, tmp_path: Path
 ) -> None:
     """The runtime follows the link before it tells nri-plugin of the mount."""

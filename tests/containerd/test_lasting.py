@@ -21,7 +21,7 @@ _HALF = {5: Slice(memory_bytes=8 * GIB, cores_percent=50)}
 
 @pytest.mark.timeout(600)
 async def test_container_lives_through_a_hundred_restarts_of_everything(node: VgpuNode) -> None:
-    """33 kills of each service and 3 restarts of containerd; several are away at once, in every order."""
+    """33 kills of each service and 3 restarts of containerd; several are unavailable at once, in every order."""
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
     pod = await node.run_pod()
     container = await node.cri.run_container(pod, node.spec(claim))
@@ -53,14 +53,14 @@ async def test_container_lives_through_a_hundred_restarts_of_everything(node: Vg
 async def test_containers_are_found_again_by_a_new_nri_plugin(node: VgpuNode) -> None:
     claim = await node.prepare(Share(request="one", device="vgpu-5"), Share(request="two", device="vgpu-5"))
     pod = await node.run_pod()
-    one = await node.cri.run_container(pod, node.spec(claim, "one", name="one"))
-    two = await node.cri.create_container(pod, node.spec(claim, "two", name="two"))  # not started yet
+    first_container = await node.cri.run_container(pod, node.spec(claim, "one", name="one"))
+    second_container = await node.cri.create_container(pod, node.spec(claim, "two", name="two"))  # not started yet
 
     await node.restart(node.stack.nri)
 
     assert await _faults(node) == {"unbound": 0, "drifted": 0}
     assert (await node.stack.nri.metrics())['vgpu_nri_synchronize_containers{kind="rebuilt"}'] == 2
-    assert {entry["container_id"] for entry in await node.stack.nri.debug("partitions")} == {one, two}
+    assert {entry["container_id"] for entry in await node.stack.nri.debug("partitions")} == {first_container, second_container}
 
 
 async def test_altered_limits_are_counted_and_left_alone(node: VgpuNode) -> None:
@@ -97,24 +97,24 @@ async def test_container_whose_binding_is_lost_is_counted(node: VgpuNode) -> Non
 async def test_containerd_that_was_restarted_finds_the_plugin_again(node: VgpuNode) -> None:
     claim = await node.prepare(Share(request="one", device="vgpu-5"), Share(request="two", device="vgpu-5"))
     pod = await node.run_pod()
-    one = await node.cri.run_container(pod, node.spec(claim, "one", name="one"))
+    first_container = await node.cri.run_container(pod, node.spec(claim, "one", name="one"))
 
     await asyncio.to_thread(node.containerd.kill)
     await asyncio.to_thread(node.containerd.start)
     await node.settle()
 
     async with Cri(node.containerd.socket) as again:
-        two = await again.run_container(pod, node.spec(claim, "two", name="two"))
-        assert (await again.exec(two, "/bin/read-limits")).exit_code == 0
-        assert (await again.exec(one, "/bin/read-limits")).exit_code == 0
+        second_container = await again.run_container(pod, node.spec(claim, "two", name="two"))
+        assert (await again.exec(second_container, "/bin/read-limits")).exit_code == 0
+        assert (await again.exec(first_container, "/bin/read-limits")).exit_code == 0
 
 
 async def test_unprepare_waits_for_the_claims_containers_and_leaves_nothing(node: VgpuNode) -> None:
     claim = await node.prepare(Share(request="one", device="vgpu-5"), Share(request="two", device="vgpu-5"))
     pod = await node.run_pod()
-    one = await node.cri.run_container(pod, node.spec(claim, "one", name="one"))
-    two = await node.cri.run_container(pod, node.spec(claim, "two", name="two"))
-    await node.cri.stop(one)
+    first_container = await node.cri.run_container(pod, node.spec(claim, "one", name="one"))
+    second_container = await node.cri.run_container(pod, node.spec(claim, "two", name="two"))
+    await node.cri.stop(first_container)
     files = sorted(path for path in node.partition(claim, pod, "two").rglob("*") if path.is_file())
 
     with pytest.raises(KubeletRefusal) as refusal:
@@ -122,8 +122,8 @@ async def test_unprepare_waits_for_the_claims_containers_and_leaves_nothing(node
 
     assert f"claim {claim.uid}: container two of pod research/pod is still running" in refusal.value.reason
     assert [path for path in files if not path.exists()] == []
-    assert len(await node.slices(two)) == 1
-    await node.cri.stop(two)
+    assert len(await node.slices(second_container)) == 1
+    await node.cri.stop(second_container)
     await node.unprepare(claim)
     assert leftovers(node.stack) == []
     await until(lambda: _is_empty(node.stack.node.manager_dir / "claims/.trash"), "the trash is emptied")

@@ -91,11 +91,11 @@ async def test_two_pods_share_a_claim_by_its_requests(node: VgpuNode) -> None:
     )
     first, second = await node.run_pod("first"), await node.run_pod("second")
 
-    one = await node.cri.run_container(first, node.spec(claim, "one"))
-    two = await node.cri.run_container(second, node.spec(claim, "two"))
+    first_container = await node.cri.run_container(first, node.spec(claim, "one"))
+    second_container = await node.cri.run_container(second, node.spec(claim, "two"))
 
-    assert await node.slices(one) == {1: Slice(memory_bytes=1 * GIB, cores_percent=50)}
-    assert await node.slices(two) == {1: Slice(memory_bytes=2 * GIB, cores_percent=50)}
+    assert await node.slices(first_container) == {1: Slice(memory_bytes=1 * GIB, cores_percent=50)}
+    assert await node.slices(second_container) == {1: Slice(memory_bytes=2 * GIB, cores_percent=50)}
 
 
 async def test_pid_list_is_exactly_the_containers_processes(node: VgpuNode) -> None:

@@ -60,11 +60,11 @@ async def test_pods_keep_their_limits_while_the_node_moves_and_moves_back(node: 
     await _move(away, ways.BESIDE_NRI)
     eager = await _bring_up(away, 3)
 
-    lazy = {one.claim.uid: "lazy" for one in (kept, removed, restarted)}
+    lazy = {running.claim.uid: "lazy" for running in (kept, removed, restarted)}
     assert await _modes(node) == lazy | {eager.claim.uid: "eager"}
     assert (await _view(node, kept), await _view(node, removed)) == (of_kept, of_removed)
-    for one in (kept, removed, restarted, eager):
-        assert (await node.load_library(one.container)).exit_code == 0
+    for running in (kept, removed, restarted, eager):
+        assert (await node.load_library(running.container)).exit_code == 0
     await _remove(node, removed)
     if nri_plugin == "goes on":
         await _restart(node, restarted)
@@ -83,13 +83,13 @@ async def test_pods_keep_their_limits_while_the_node_moves_and_moves_back(node: 
         again.claim.uid: "lazy",
     }
     assert (await _view(node, kept), await _view(node, eager)) == (of_kept, of_eager)
-    for one in (kept, eager, again):
-        assert (await node.load_library(one.container)).exit_code == 0
-        await _restart(node, one)
+    for running in (kept, eager, again):
+        assert (await node.load_library(running.container)).exit_code == 0
+        await _restart(node, running)
     await _restart(node, restarted, attempt=2)
     assert await _faults(node) == []
-    for one in (kept, restarted, eager, again):
-        await _remove(node, one)
+    for running in (kept, restarted, eager, again):
+        await _remove(node, running)
     assert leftovers(node.stack) == []
 
 
@@ -108,25 +108,25 @@ async def test_each_pod_of_a_burst_through_which_nri_is_lost_has_its_limits_in_o
 
     pods = [task.result() for task in tasks]
     modes = await _modes(node)
-    assert [modes[one.claim.uid] for one in pods[:4]] == ["lazy"] * 4
-    assert "eager" in {modes[one.claim.uid] for one in pods[8:12]}
-    for number, one in enumerate(pods):
-        assert await node.slices(one.container) == _slices(number)
-        assert (await node.load_library(one.container)).exit_code == 0
-        (partition,) = node.partitions(one.claim)
-        assert partition.startswith("cg-") is (modes[one.claim.uid] == "eager")
-        assert [failure for failure in one.failures if not _is_explained(failure)] == []
-    of_records = [node.record(one.claim)["mode"] for one in pods]
+    assert [modes[running.claim.uid] for running in pods[:4]] == ["lazy"] * 4
+    assert "eager" in {modes[running.claim.uid] for running in pods[8:12]}
+    for number, running in enumerate(pods):
+        assert await node.slices(running.container) == _slices(number)
+        assert (await node.load_library(running.container)).exit_code == 0
+        (partition,) = node.partitions(running.claim)
+        assert partition.startswith("cg-") is (modes[running.claim.uid] == "eager")
+        assert [failure for failure in running.failures if not _is_explained(failure)] == []
+    of_records = [node.record(running.claim)["mode"] for running in pods]
     assert await _eager_claims(node) == of_records.count("eager")
-    assert {reason for one in pods if (reason := node.record(one.claim).get("eager", {}).get("reason"))} == {"nri_lost"}
+    assert {reason for running in pods if (reason := node.record(running.claim).get("eager", {}).get("reason"))} == {"nri_lost"}
     await node.restart(node.stack.nri)
     assert await _faults(node) == []
     held = [entry["container_id"] for entry in await node.stack.dra.debug("partitions") if entry["state"] == "created"]
-    assert sorted(held) == sorted(one.container for one in pods)
+    assert sorted(held) == sorted(running.container for running in pods)
 
 
 async def _bring_up(node: VgpuNode, number: int) -> _Running:
-    """Starts a container as kubelet does: one that could not start is made anew, until one runs."""
+    """Starts a container as kubelet does: it is recreated until it runs."""
     name = f"pod-{number}"
     manifest = PodManifest(name=name, containers=(Consumer(uses={name: ()}),))
     share = Share(request="gpu", device=f"vgpu-{number % 8}", cores=str(number + 1), memory=f"{number + 1}Gi")
@@ -145,7 +145,7 @@ async def _bring_up(node: VgpuNode, number: int) -> _Running:
 
 
 def _is_explained(failure: str) -> bool:
-    """Whether the refusal says that NRI, or the report of the container by NRI, was missing."""
+    """Returns whether the error says that NRI, or NRI's report of the container, was missing."""
     return "created-without-nri" in failure or "EnsurePartition of claim" in failure
 
 
@@ -157,11 +157,11 @@ async def _move(node: VgpuNode, way: Way) -> None:
     await node.restart(node.stack.dra)
 
 
-async def _restart(node: VgpuNode, one: _Running, *, attempt: int = 1) -> None:
+async def _restart(node: VgpuNode, running: _Running, *, attempt: int = 1) -> None:
     """The next attempt of its container has the limits of the first, and registers."""
-    await node.cri.stop(one.container)
-    following = await node.cri.run_container(one.pod, node.spec(one.claim, attempt=attempt, **LIBRARY_SPEC))
-    assert await node.slices(following) == _slices(one.number)
+    await node.cri.stop(running.container)
+    following = await node.cri.run_container(running.pod, node.spec(running.claim, attempt=attempt, **LIBRARY_SPEC))
+    assert await node.slices(following) == _slices(running.number)
     assert (await node.load_library(following)).exit_code == 0
 
 
@@ -170,17 +170,17 @@ def _slices(number: int) -> dict[int, Slice]:
     return {number % 8: Slice(memory_bytes=(number + 1) * GIB, cores_percent=number + 1)}
 
 
-async def _remove(node: VgpuNode, one: _Running) -> None:
+async def _remove(node: VgpuNode, running: _Running) -> None:
     """Removes the pod and its claim, and checks that nothing of them is left."""
-    await node.cri.remove_pod(one.pod)
-    await node.unprepare(one.claim)
-    assert [name for name in leftovers(node.stack) if one.claim.uid in name] == []
+    await node.cri.remove_pod(running.pod)
+    await node.unprepare(running.claim)
+    assert [name for name in leftovers(node.stack) if running.claim.uid in name] == []
 
 
-async def _view(node: VgpuNode, one: _Running) -> tuple[object, ...]:
+async def _view(node: VgpuNode, running: _Running) -> tuple[object, ...]:
     """What must not change: the limits file on the host, and what a program inside finds there."""
-    on_disk = _on_disk(node.sole_partition(one.claim) / "config/vgpu.config")
-    inside = await node.cri.sh(one.container, "cd /etc/vgpu-manager/config; ls -i vgpu.config; sha256sum < vgpu.config")
+    on_disk = _on_disk(node.sole_partition(running.claim) / "config/vgpu.config")
+    inside = await node.cri.sh(running.container, "cd /etc/vgpu-manager/config; ls -i vgpu.config; sha256sum < vgpu.config")
     return (*on_disk, inside)
 
 

@@ -43,10 +43,10 @@ def _said(call: Call) -> Said:
         method=call.request.method,
         event=_event(call),
         code=call.response.code,
-        containers=frozenset((one.name, one.state, one.pid > 0) for one in containers),
-        env=frozenset(entry for one in containers for entry in one.env if not entry.startswith("HOSTNAME=")),
-        mounts=frozenset(mount.destination for one in containers for mount in one.mounts),
-        devices=frozenset((d.path, d.major, d.minor) for one in containers for d in one.linux.devices),
+        containers=frozenset((container.name, container.state, container.pid > 0) for container in containers),
+        env=frozenset(entry for container in containers for entry in container.env if not entry.startswith("HOSTNAME=")),
+        mounts=frozenset(mount.destination for container in containers for mount in container.mounts),
+        devices=frozenset((d.path, d.major, d.minor) for container in containers for d in container.linux.devices),
     )
 
 

@@ -108,7 +108,7 @@ async def test_cdi_device_brings_its_env_nodes_and_mounts(containerd: Containerd
     assert await cri.sh(container, "cat /mnt/cdi/note") == "from the spec\n"
 
 
-async def test_unknown_cdi_device_is_refused_by_its_name(cri: Cri) -> None:
+async def test_unknown_cdi_device_is_rejected_by_its_name(cri: Cri) -> None:
     pod = await cri.run_pod()
 
     with pytest.raises(GRPCError) as refusal:

@@ -22,7 +22,7 @@ from vgpu_testkit.node.ways import Way
 _HALF = {5: Slice(memory_bytes=8 * GIB, cores_percent=50)}
 
 _EAGER = (ways.BESIDE_NRI, ways.WITHOUT_NRI, replace(ways.WITHOUT_NRI, is_client_mode=False))
-"""The three ways to learn who holds a partition that was made at Prepare: NRI tells, a registration tells, nobody tells."""
+"""The holder of a partition that was created at Prepare is reported by NRI, by a registration, or not at all."""
 
 
 @pytest.fixture(scope="module", params=ways.ALL, ids=str)
@@ -63,7 +63,7 @@ async def test_container_has_its_limits_and_is_known_by_its_processes(node: Vgpu
     assert (host_proc.exit_code, host_proc.stdout) == ((1, "") if way.is_client_mode else (0, "sleep\n"))
     assert await _registrations(node) == ([*before, "ok"] if way.is_client_mode else before)
     if not way.is_client_mode and not way.has_nri:
-        assert (_bound(node, claim), seen["pids"]) == (None, [])  # nobody told of it, and the library asks the host's /proc
+        assert (_bound(node, claim), seen["pids"]) == (None, [])  # it was never reported, and the library reads the host's /proc
         return
     lasting = _processes_of(sandbox.cgroup_of(container))
     assert _bound(node, claim) == (container, "main", "created")

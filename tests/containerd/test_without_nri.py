@@ -1,4 +1,4 @@
-"""While a part of the create path is away, no vGPU container runs without limits, and other containers are not affected."""
+"""While part of the create path is unavailable, no vGPU container runs without limits, and other containers are unaffected."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ async def _create_with_nri_hung(node: VgpuNode, pod: Pod, spec: ContainerSpec) -
 
 
 async def _create_with_nri_killed_in_the_request(node: VgpuNode, pod: Pod, spec: ContainerSpec) -> str:
-    """nri-plugin ends while it waits for dra-plugin, in whose place somebody listens who never answers."""
+    """Kills nri-plugin while it waits for dra-plugin, whose socket has a listener that never responds."""
     node.stack.dra.kill()
     silent = FakePartitions()
     silent.hung["EnsurePartition"] = asyncio.Event()
@@ -80,7 +80,9 @@ async def test_container_made_without_nri_never_runs_and_its_retry_does(
         await node.cri.start(await _ABSENCES[absence](node, pod, node.spec(claim, command=_RAN, mounts=mounts)))
 
     statuses = [await node.cri.status(entry.id) for entry in await node.cri.list()]
-    shown_by_kubelet = [(one.state, one.reason, one.exit_code, "created-without-nri" in one.message) for one in statuses]
+    shown_by_kubelet = [
+        (status.state, status.reason, status.exit_code, "created-without-nri" in status.message) for status in statuses
+    ]
     # CRI-O mounts when it creates the container, so no container exists.
     assert shown_by_kubelet == ([] if is_crio else [(ContainerState.EXITED, "StartError", 128, True)])
     assert not (tmp_path / "ran").exists()
@@ -116,7 +118,7 @@ async def test_container_made_with_nri_and_started_without_has_its_limits(node: 
 
 
 @pytest.mark.parametrize("containerd_process", ["1.7", "2", "newest"], indirect=True)  # CRI-O does not create it
-async def test_container_made_without_nri_and_started_with_it_is_refused(node: VgpuNode, tmp_path: Path) -> None:
+async def test_container_created_without_nri_and_started_with_it_is_rejected(node: VgpuNode, tmp_path: Path) -> None:
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
     pod = await node.run_pod()
     node.stack.nri.kill()
@@ -130,7 +132,9 @@ async def test_container_made_without_nri_and_started_with_it_is_refused(node: V
 
 
 @pytest.mark.parametrize("absence", ["killed", "hung"])
-async def test_vgpu_container_is_refused_in_time_while_dra_plugin_is_away(node: VgpuNode, tmp_path: Path, absence: str) -> None:
+async def test_vgpu_container_is_rejected_in_time_while_dra_plugin_is_unavailable(
+    node: VgpuNode, tmp_path: Path, absence: str
+) -> None:
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
     pod = await node.run_pod()
     spec = node.spec(claim, command=_RAN, mounts=(Mount("/marker", tmp_path),))
@@ -149,7 +153,7 @@ async def test_vgpu_container_is_refused_in_time_while_dra_plugin_is_away(node: 
     assert await node.slices(container) == _HALF
 
 
-async def test_container_does_not_start_while_dra_plugin_is_away(node: VgpuNode, tmp_path: Path) -> None:
+async def test_container_does_not_start_while_dra_plugin_is_unavailable(node: VgpuNode, tmp_path: Path) -> None:
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
     pod = await node.run_pod()
     spec = node.spec(claim, command=_RAN, mounts=(Mount("/marker", tmp_path),))
@@ -161,7 +165,9 @@ async def test_container_does_not_start_while_dra_plugin_is_away(node: VgpuNode,
 
 
 @pytest.mark.parametrize("absence", ["killed", "hung"])
-async def test_foreign_containers_are_made_without_a_call_while_dra_plugin_is_away(node: VgpuNode, absence: str) -> None:
+async def test_foreign_containers_are_created_without_a_call_while_dra_plugin_is_unavailable(
+    node: VgpuNode, absence: str
+) -> None:
     pod = await node.run_pod()
     _take_away(node, absence)
     before = await _hooks(node)
@@ -174,7 +180,7 @@ async def test_foreign_containers_are_made_without_a_call_while_dra_plugin_is_aw
         ("create", "not_ours"): 50
     }
     created = [call for call in await node.stack.nri.debug("calls") if call["hook"] == "create"][:50]
-    # A call to dra-plugin would have waited for one second, or been told at once that it is away and so refused.
+    # A call to dra-plugin would have waited for one second, or failed at once as unavailable and rejected the container.
     assert max(call["duration_ms"] for call in created) < 500
 
 
