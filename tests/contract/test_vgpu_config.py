@@ -151,7 +151,7 @@ def test_decoded_file_has_the_slots_in_use() -> None:
         (golden("one-share")[:4] + b"\2" + golden("one-share")[5:], "an invalid header; expected magic VGCF, version 1"),
     ],
 )
-def test_file_of_another_layout_is_refused(content: bytes, words: str) -> None:
+def test_file_of_another_layout_is_rejected(content: bytes, words: str) -> None:
     with pytest.raises(vgpu_config.LimitsUnusable, match=words):
         vgpu_config.decode_limits(content)
 
