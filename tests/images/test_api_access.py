@@ -73,6 +73,6 @@ async def test_dra_plugin_publishes_the_gpus_and_prepares_a_claim_of_the_api_ser
             print(docker(*compose, "logs"))
             docker(*compose, "down")
 
-    offered = {device["name"] for one in server.slices for device in one["spec"].get("devices", [])}
+    offered = {device["name"] for resource_slice in server.slices for device in resource_slice["spec"].get("devices", [])}
     assert offered == {f"{kind}-{minor}" for kind in ("gpu", "vgpu") for minor in range(8)}
     assert [device.device_name for device in prepared[claim.uid]] == ["gpu-3"]

@@ -1,4 +1,4 @@
-"""What `make release` leaves: somebody who has nothing else can check it, load it and install it."""
+"""The output of `make release` is enough to verify, load and install the release."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ def test_registry_has_each_image_for_both_architectures(release: Path) -> None:
     found = {}
     for name in NAMES:
         index = json.loads(fetch(HOST, f"gpu/vgpu-{name}/manifests/{__version__}"))
-        found[name] = [one["platform"]["architecture"] for one in index["manifests"]]
+        found[name] = [entry["platform"]["architecture"] for entry in index["manifests"]]
 
     assert found == {name: ["amd64", "arm64"] for name in NAMES}
 
@@ -127,9 +127,9 @@ def test_registry_has_the_library_with_its_digest_and_every_layer(release: Path,
     index = fetch(HOST, f"gpu/vgpu-library/manifests/{digest[7:19]}")
 
     assert digest_of(index) == digest
-    assert [one["platform"]["architecture"] for one in json.loads(index)["manifests"]] == ["amd64", "arm64"]
-    for one in json.loads(index)["manifests"]:
-        manifest = json.loads(fetch(HOST, f"gpu/vgpu-library/manifests/{one['digest']}"))
+    assert [entry["platform"]["architecture"] for entry in json.loads(index)["manifests"]] == ["amd64", "arm64"]
+    for entry in json.loads(index)["manifests"]:
+        manifest = json.loads(fetch(HOST, f"gpu/vgpu-library/manifests/{entry['digest']}"))
         for blob in (manifest["config"], *manifest["layers"]):
             assert digest_of(fetch(HOST, f"gpu/vgpu-library/blobs/{blob['digest']}")) == blob["digest"]
 
