@@ -86,7 +86,7 @@ def test_nvitop_shows_the_share_under_the_library(t4: Node, stand_in: Path) -> N
 
 # The driver's CUDA version decides which version of a function cuGetProcAddress returns.
 @pytest.mark.parametrize("cuda_version", [12040, 13050])
-def test_cuda_bindings_fills_the_share_and_is_refused_on_each_route(t4: Node, stand_in: Path, cuda_version: int) -> None:
+def test_cuda_bindings_fills_the_share_and_is_rejected_on_each_route(t4: Node, stand_in: Path, cuda_version: int) -> None:
     t4.update_nvml(lambda state: state.update(cuda_driver_version=cuda_version))
 
     assert run(t4, FILL_SHARE, LD_PRELOAD=str(stand_in)) == FILLED

@@ -56,7 +56,7 @@ def test_the_first_version_of_a_function_does_not_pass_for_the_second() -> None:
 
 def test_the_self_test_has_the_constants_and_struct_layouts_of_the_header() -> None:
     ours = {name: value for name, value in vars(abi).items() if name.startswith("CU") and isinstance(value, int)}
-    for struct in (one for one in ctypes.Structure.__subclasses__() if one.__module__ == abi.__name__):
+    for struct in (structure for structure in ctypes.Structure.__subclasses__() if structure.__module__ == abi.__name__):
         ours[f"sizeof({struct.__name__})"] = ctypes.sizeof(struct)
         for field in (name for name, _ in struct._fields_ if not name.startswith("_")):
             ours[f"__builtin_offsetof({struct.__name__}, {field})"] = getattr(struct, field).offset
@@ -97,7 +97,7 @@ def test_the_mock_has_the_constants_and_struct_layouts_of_the_header() -> None:
 
 def test_each_function_of_the_mock_has_the_signature_in_the_header(native: Path) -> None:
     exported = c_abi.exports(native / "libcuda.so.1")
-    mock = {name: one for source in MOCK.glob("*.c") for name, one in c_abi.signatures(source, exported).items()}
+    mock = {name: signature for source in MOCK.glob("*.c") for name, signature in c_abi.signatures(source, exported).items()}
 
     header = c_abi.signatures(parts.cuda_header(), exported, ALL_SYMBOLS)
 

@@ -124,11 +124,11 @@ def test_the_mock_has_the_struct_sizes_and_constants_of_the_header() -> None:
 def test_each_function_of_the_mock_has_the_signature_in_the_header(native: Path) -> None:
     exported = c_abi.exports(native / "libnvidia-ml.so.1")
     sources = (ROOT / "simulator/src/vgpu_simulator/native/nvml").glob("*.c")
-    mock = {name: one for source in sources for name, one in c_abi.signatures(source, exported).items()}
+    mock = {name: signature for source in sources for name, signature in c_abi.signatures(source, exported).items()}
     header = c_abi.signatures(parts.nvml_header(), exported, "-DNVML_NO_UNVERSIONED_FUNC_DEFS")
 
     assert set(mock) == exported
-    assert [one.target_bytes for one in header["nvmlDeviceGetMemoryInfo_v2"]] == [None, 40]
+    assert [parameter.target_bytes for parameter in header["nvmlDeviceGetMemoryInfo_v2"]] == [None, 40]
     assert c_abi.mismatches(mock, header) == {}
 
 
