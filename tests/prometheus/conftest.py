@@ -70,9 +70,9 @@ def scraped(native: Path, plain_rules: dict[str, str]) -> Iterator[Scraped]:
 
 def _free_ports(count: int) -> list[int]:
     sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
+    ports = [listener.getsockname()[1] for listener in sockets]
+    for listener in sockets:
+        listener.close()
     return ports
 
 
@@ -156,7 +156,7 @@ async def _node_with_kernel_limits(root: Path, native: Path, *, port: int) -> As
 
 
 async def _use_gpus(story: Story) -> None:
-    """A pod computes on GPU 0, another one is refused, and GPU 2 reports an error that a program has made."""
+    """Runs a pod on GPU 0, has another one rejected, and makes GPU 2 report an application error."""
     for daemon in story.stack.daemons:
         await daemon.ready()
     await story.kubelet.registered(DRIVER)
@@ -177,7 +177,7 @@ def _look(server: Prometheus) -> Scraped:
     The rate of a counter needs two scrapes.
     """
     server.until(
-        lambda: all(server.ask("query", query=one)["result"] for one in _OF_CONTAINERS), "the monitors report the containers"
+        lambda: all(server.ask("query", query=query)["result"] for query in _OF_CONTAINERS), "the monitors report the containers"
     )
     since_s = time.time() + _INTERVAL_S
 

@@ -230,7 +230,7 @@ def _rows(report: Any) -> dict[str, list[float | None]]:
 
 
 def _near(*hours: float | None) -> Any:
-    return [None if one is None else pytest.approx(one, rel=0.01) for one in hours]
+    return [None if value is None else pytest.approx(value, rel=0.01) for value in hours]
 
 
 @pytest.mark.parametrize(
@@ -430,7 +430,7 @@ def test_real_monitor_exports_what_the_queries_select(scraped: Scraped) -> None:
     for expression in (*(windows.holders() | {"admin_s": ""}).values(), windows.given_memory()):  # no pod has admin access
         assert all(labels <= scraped.known[name] for name in re.findall(r"vgpu_container_\w+", expression))
         assert set(re.findall(r"vgpu_\w+", expression)) <= set(scraped.known)
-    assert set(gaps.SOURCES) <= {one["metric"]["source"] for one in scraped.query(queries.HEARTBEATS[0])}
+    assert set(gaps.SOURCES) <= {series["metric"]["source"] for series in scraped.query(queries.HEARTBEATS[0])}
     assert scraped.query(windows.holders()["memory_used"]) != []
 
 

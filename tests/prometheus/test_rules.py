@@ -28,7 +28,7 @@ def test_every_metric_and_label_of_a_rule_is_there(scraped: Scraped) -> None:
 def test_memory_only_share_has_a_kernel_limit_and_no_compute_limit(scraped: Scraped) -> None:
     found = scraped.query('{__name__=~"vgpu_container_.*limit_(bytes|percent|state)", node="node-d", container="train"}')
 
-    assert {(one["metric"]["__name__"], one["metric"].get("state"), one["value"][1]) for one in found} == {
+    assert {(series["metric"]["__name__"], series["metric"].get("state"), series["value"][1]) for series in found} == {
         ("vgpu_container_memory_limit_bytes", None, "8589934592"),
         ("vgpu_container_driver_memory_limit_bytes", None, "8589934592"),
         ("vgpu_container_driver_memory_expected_limit_bytes", None, "8589934592"),
@@ -37,7 +37,7 @@ def test_memory_only_share_has_a_kernel_limit_and_no_compute_limit(scraped: Scra
 
 
 def test_a_misspelt_name_is_found(scraped: Scraped) -> None:
-    """Prometheus itself takes it for a metric that nobody has yet."""
+    """Prometheus itself treats it as a metric that has no series yet."""
     misspelt = 'sum by (noed) (vgpu_dra_quarantined_claim) + vgpu_registrations_total{verdikt="denied"}'
 
     assert scraped.query(misspelt) == []
@@ -75,7 +75,7 @@ def test_every_alert_is_seen_to_fire_and_to_be_quiet(scraped: Scraped) -> None:
 
 @pytest.mark.parametrize("tests", [path.name for path in HERE.glob("*.yaml")])
 def test_unit_tests_feed_no_metric_that_is_not_there(scraped: Scraped, tests: str) -> None:
-    named = {one["series"].partition("{")[0] for test in _tests(tests) for one in test["input_series"]}
+    named = {series["series"].partition("{")[0] for test in _tests(tests) for series in test["input_series"]}
 
     assert named - scraped.known.keys() == set()
 
