@@ -55,9 +55,11 @@ class _Cluster:
         release = parse_release(self.version)
         assert release is not None
         features = derive_features(release, dry_run_slice(NodeName("node"), version=release)["spec"])
-        for one in published("node", *gpus, rules=rules, features=features):
+        for resource_slice in published("node", *gpus, rules=rules, features=features):
             self._slices.append(
-                self._bench.server.put("resourceslices", one | {"metadata": {"name": one["metadata"]["generateName"]}})
+                self._bench.server.put(
+                    "resourceslices", resource_slice | {"metadata": {"name": resource_slice["metadata"]["generateName"]}}
+                )
             )
         self._bench.server.version = f"v{self.version}"
         await self._bench.start_view()
@@ -110,7 +112,7 @@ class _Cluster:
         done = subprocess.run([program], input=json.dumps(question), capture_output=True, text=True, check=False)
         if done.returncode:
             raise RuntimeError(done.stderr)
-        return [sorted(int(one["device"].split("-")[1]) for one in results or ()) for results in json.loads(done.stdout)]
+        return [sorted(int(result["device"].split("-")[1]) for result in results or ()) for results in json.loads(done.stdout)]
 
 
 def _whole(count: int, **fields: Any) -> Object:
@@ -129,7 +131,7 @@ async def cluster(request: pytest.FixtureRequest, virtual_time: VirtualTime) -> 
 
 
 def _on(*prefixes: str) -> pytest.MarkDecorator:
-    return pytest.mark.parametrize("cluster", [one for one in VERSIONS if one.startswith(prefixes)], indirect=True)
+    return pytest.mark.parametrize("cluster", [version for version in VERSIONS if version.startswith(prefixes)], indirect=True)
 
 
 @pytest.mark.parametrize(("groups", "count"), [(_SWITCH, 8), (_NO_NVLINK, 2), (_NO_NVLINK, 4), (_PAIRS, 4), (_PAIRS, 8)])
@@ -253,8 +255,8 @@ async def test_distinct_attribute_works_or_gets_a_warning(cluster: _Cluster, cou
 @_on("1.34")
 async def test_request_that_crashes_the_scheduler_is_rejected_with_a_remedy_that_works(cluster: _Cluster) -> None:
     await cluster.start()
-    one = share(4, 10, allocationMode="ExactCount", count=1)
-    remedy = claim_for(one, one, constraints=[_DISTINCT])
+    single = share(4, 10, allocationMode="ExactCount", count=1)
+    remedy = claim_for(single, single, constraints=[_DISTINCT])
 
     with pytest.raises(RuntimeError, match="panic: runtime error: index out of range"):
         cluster.allocate(_shares(4, 2))

@@ -28,11 +28,11 @@ def _question(model: str, mode: str, features: Features) -> Object:
     """A share, a whole GPU, and one MIG device more than fit."""
     gpus, rules = nodes_by_mode(model)[mode]
     slices = [
-        one | {"metadata": {"name": one["metadata"]["generateName"]}}
-        for one in published("node", *gpus, rules=rules, features=features)
+        resource_slice | {"metadata": {"name": resource_slice["metadata"]["generateName"]}}
+        for resource_slice in published("node", *gpus, rules=rules, features=features)
     ]
     migs = [request("mig-manager", **_ONE)] * (_mig_count(model, mode, features) + 1)
-    pods = [[claim_for(one)] for one in (share(4, 10, **_ONE), request("gpu-manager", **_ONE), *migs)]
+    pods = [[claim_for(gpu_request)] for gpu_request in (share(4, 10, **_ONE), request("gpu-manager", **_ONE), *migs)]
     return {"node": "node", "slices": slices, "classes": CLASSES, "pods": pods}
 
 
