@@ -38,7 +38,7 @@ def slices(*devices: str) -> list[tuple[int, int]]:
 
 
 class Machine:
-    """`claims` are the prepared claims with their devices, and `foreign` the administrator's instances."""
+    """The state of a run: `claims` are the prepared claims with their devices, `foreign` the administrator's instances."""
 
     def __init__(self, mig: MigBench, root: Path, seed: int) -> None:
         self.mig = mig
@@ -75,7 +75,7 @@ class Machine:
 
     async def prepare(self) -> None:
         """The scheduler may be wrong, so the devices may overlap others, or each other."""
-        devices = self.random.sample([one for one in DEVICES if one not in self.foreign], self.random.choice((1, 1, 2)))
+        devices = self.random.sample([device for device in DEVICES if device not in self.foreign], self.random.choice((1, 1, 2)))
         claim = self.mig.claim(f"claim-{self.tally.total()}", *devices)
         wanted = slices(*devices, *self._taken())
         if await self._is_interrupted(self.mig.prepare, claim) and self.random.random() < 0.5:
@@ -104,7 +104,7 @@ class Machine:
             assert await self.mig.unprepare(self.claims.pop(claim.name)[0]) == ""
 
     async def create_foreign(self) -> None:
-        free = [one for one in DEVICES if "-19-" in one and set(slices(one)).isdisjoint(slices(*self._taken()))]
+        free = [device for device in DEVICES if "-19-" in device and set(slices(device)).isdisjoint(slices(*self._taken()))]
         if free:
             device = self.random.choice(free)
             gpu, start = slices(device)[0]
@@ -123,7 +123,7 @@ class Machine:
     async def reset(self) -> None:
         gpu = self.random.choice(self.mig.gpus)
         self.mig.driver.reset(gpu, keeps_uuids=self.random.random() < 0.5)
-        self.foreign = {name: one for name, one in self.foreign.items() if one.gpu != gpu}
+        self.foreign = {name: instance for name, instance in self.foreign.items() if instance.gpu != gpu}
 
     async def restart(self) -> None:
         self.random.choice((self.mig.bench.dra, self.mig.setup)).kill()

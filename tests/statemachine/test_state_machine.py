@@ -44,7 +44,7 @@ LIMITS = {**claims.LIMITS, NO_GPU: {}}
 CONTAINERS = st.lists(st.sampled_from([*sorted(LIMITS), NO_GPU, NO_GPU, NO_GPU]), min_size=1, max_size=2)
 MOMENTS = st.integers(1, 8)
 NUMBERS = st.integers(0, 9999)
-ANYWAY = (None,)  # for a step that is on nobody
+ANYWAY = (None,)  # for a step without a target
 
 
 class Told(NamedTuple):
@@ -103,7 +103,7 @@ class NodeMachine(RuleBasedStateMachine):
     @rule(kind=NUMBERS, which=NUMBERS, moment=MOMENTS, references=CONTAINERS)
     def step(self, kind: int, which: int, moment: int, references: References) -> None:
         """A step that can be done now. Numbers choose, and not Hypothesis among what there is, since what a crash does varies."""
-        can = [name for name, one in self.kinds.items() if one.on() for _ in range(one.weight)]
+        can = [name for name, kind in self.kinds.items() if kind.on() for _ in range(kind.weight)]
         self.do(_pick(can, kind), which, moment, references)
 
     def do(self, name: str, which: int = 0, moment: int = 1, references: References | None = None) -> None:
@@ -129,10 +129,10 @@ class NodeMachine(RuleBasedStateMachine):
         steps = self.steps
         return {
             "create": Kind(8, lambda: self._free_places(is_prepared=True), lambda place, _: steps.create(place)),
-            "start": Kind(10, lambda: self._in(ContainerState.CREATED), lambda one, _: steps.start(one)),
-            "end": Kind(3, lambda: self._in(ContainerState.RUNNING), lambda one, _: steps.end(one)),
-            "lose_processes": Kind(1, self._running, lambda one, _: steps.lose_processes(one)),
-            "remove": Kind(2, self._present, lambda one, _: steps.remove(one)),
+            "start": Kind(10, lambda: self._in(ContainerState.CREATED), lambda tracked, _: steps.start(tracked)),
+            "end": Kind(3, lambda: self._in(ContainerState.RUNNING), lambda tracked, _: steps.end(tracked)),
+            "lose_processes": Kind(1, self._running, lambda tracked, _: steps.lose_processes(tracked)),
+            "remove": Kind(2, self._present, lambda tracked, _: steps.remove(tracked)),
             "add_pod": Kind(4, self._rooms, lambda _, told: self._add_pod(told.references)),
             "remove_pod": Kind(1, lambda: self.places, lambda place, _: self._remove_pod(place)),
             "prepare": Kind(6, self._preparable, lambda claim, _: steps.prepare(claim, self._consumers(claim))),
@@ -140,14 +140,14 @@ class NodeMachine(RuleBasedStateMachine):
             "prepare_again": Kind(1, lambda: self._claims(is_prepared=True), lambda claim, _: steps.prepare(claim)),
             "unprepare": Kind(3, lambda: self._claims(is_prepared=True), lambda claim, _: steps.unprepare(claim)),
             "unprepare_again": Kind(1, lambda: self._claims(is_prepared=False), lambda claim, _: steps.unprepare(claim)),
-            "register": Kind(3, self._recorded, lambda one, _: steps.register(one)),
-            "register_by_uuid": Kind(2, self._with_uuid, lambda one, _: steps.register_by_uuid(one)),
-            "register_untold": Kind(12, self._untold, lambda one, _: steps.register_by_uuid(one)),
+            "register": Kind(3, self._recorded, lambda tracked, _: steps.register(tracked)),
+            "register_by_uuid": Kind(2, self._with_uuid, lambda tracked, _: steps.register_by_uuid(tracked)),
+            "register_untold": Kind(12, self._untold, lambda tracked, _: steps.register_by_uuid(tracked)),
             "create_stranger": Kind(1, self._strangers, lambda place, _: steps.create_stranger(place)),
-            "register_as_another": Kind(1, self._recorded, lambda one, _: steps.register_as_another(one)),
-            "record_pids": Kind(1, self._recorded, lambda one, _: steps.record_pids(one)),
-            "record_pids_late": Kind(1, self._unbound, lambda one, _: steps.record_pids_late(one)),
-            "ensure_late": Kind(2, self._released, lambda one, _: steps.ensure_late(one)),
+            "register_as_another": Kind(1, self._recorded, lambda tracked, _: steps.register_as_another(tracked)),
+            "record_pids": Kind(1, self._recorded, lambda tracked, _: steps.record_pids(tracked)),
+            "record_pids_late": Kind(1, self._unbound, lambda tracked, _: steps.record_pids_late(tracked)),
+            "ensure_late": Kind(2, self._released, lambda tracked, _: steps.ensure_late(tracked)),
             "create_unprepared": Kind(1, self._places_of_gone_claims, lambda place, _: steps.create(place)),
             "drop_session": Kind(1, lambda: ANYWAY, lambda _, __: self.stage.drop_session()),
         }
@@ -158,10 +158,10 @@ class NodeMachine(RuleBasedStateMachine):
             "resize": Kind(5, self._resizable, lambda place, told: steps.extend(self._allocate(place, told))),
             "attach": Kind(8, self._attachable, lambda place, told: steps.extend(self._allocate(place, told))),
             "attach_unasked": Kind(1, self._resizable, lambda place, _: steps.extend(steps.allocate(place, 2, SMALL))),
-            "extend_again": Kind(1, self._extensions, lambda one, _: steps.extend(one)),
-            "release": Kind(2, self._extensions, lambda one, _: steps.release(one)),
-            "release_in_use": Kind(8, self._used_extensions, lambda one, _: steps.release(one, excess_mib=1)),
-            "restart_extended": Kind(3, self._extended, lambda one, _: self._restart(one)),
+            "extend_again": Kind(1, self._extensions, lambda extension, _: steps.extend(extension)),
+            "release": Kind(2, self._extensions, lambda extension, _: steps.release(extension)),
+            "release_in_use": Kind(8, self._used_extensions, lambda extension, _: steps.release(extension, excess_mib=1)),
+            "restart_extended": Kind(3, self._extended, lambda tracked, _: self._restart(tracked)),
             "crash_in_extend": Kind(1, self._targets, self._crash_in_extend),
             "crash_in_release": Kind(1, self._extensions, self._crash_in_release),
         }
@@ -171,22 +171,22 @@ class NodeMachine(RuleBasedStateMachine):
         return self.steps.allocate(place, gpu, _pick((LARGE, SMALL), told.number))
 
     async def _crash_in_extend(self, place: Place, told: Told) -> None:
-        one = self._allocate(place, told)
-        await self.stage.during(self.steps.extend(one), self.stage.node.dra, 3 * told.moment)
-        if one.state is not None:
-            await self.steps.extend(one)
+        extension = self._allocate(place, told)
+        await self.stage.during(self.steps.extend(extension), self.stage.node.dra, 3 * told.moment)
+        if extension.state is not None:
+            await self.steps.extend(extension)
 
-    async def _crash_in_release(self, one: Extension, told: Told) -> None:
-        await self.stage.during(self.steps.release(one), self.stage.node.dra, told.moment + 2)
-        await self.steps.release(one)
+    async def _crash_in_release(self, extension: Extension, told: Told) -> None:
+        await self.stage.during(self.steps.release(extension), self.stage.node.dra, told.moment + 2)
+        await self.steps.release(extension)
 
-    async def _restart(self, one: Tracked) -> None:
-        await self._whole(self.steps.end(one))
-        await self.steps.create(one.place)
+    async def _restart(self, tracked: Tracked) -> None:
+        await self._whole(self.steps.end(tracked))
+        await self.steps.create(tracked.place)
 
     def _targets(self) -> list[Place]:
         is_possible = self.stage.node.dra.is_up and len(self.stage.sizes.prepared) < MAX_EXTENSIONS
-        return [one.place for one in self._present() if is_possible and one.is_bound]
+        return [tracked.place for tracked in self._present() if is_possible and tracked.is_bound]
 
     def _resizable(self) -> list[Place]:
         return [place for place in self._targets() if place.limits]
@@ -198,10 +198,10 @@ class NodeMachine(RuleBasedStateMachine):
         return self.stage.sizes.prepared if self.stage.node.dra.is_up else []
 
     def _used_extensions(self) -> list[Extension]:
-        return [one for one in self._extensions() if self.steps.users_of(one)]
+        return [extension for extension in self._extensions() if self.steps.users_of(extension)]
 
     def _extended(self) -> list[Tracked]:
-        return [one for one in self._running() if self.stage.sizes.active(one.place)]
+        return [tracked for tracked in self._running() if self.stage.sizes.active(tracked.place)]
 
     def _faults(self) -> dict[str, Kind]:
         stage = self.stage
@@ -236,8 +236,8 @@ class NodeMachine(RuleBasedStateMachine):
 
     async def _remove_pod(self, of: Place) -> None:
         self.places = [place for place in self.places if place.pod != of.pod]
-        for one in [one for one in self._present() if one.place.pod == of.pod]:
-            await self.steps.remove(one)
+        for tracked in [tracked for tracked in self._present() if tracked.place.pod == of.pod]:
+            await self.steps.remove(tracked)
 
     def teardown(self) -> None:
         """Everything is ended, and nothing is left."""
@@ -253,8 +253,8 @@ class NodeMachine(RuleBasedStateMachine):
         for service in self._down():
             self.stage.start(service)
         await self.stage.finish()
-        for one in self._present():
-            await self.steps.remove(one)
+        for tracked in self._present():
+            await self.steps.remove(tracked)
         for added in self._extensions():
             await self.steps.release(added)
 
@@ -273,7 +273,7 @@ class NodeMachine(RuleBasedStateMachine):
 
     def _free_places(self, *, is_prepared: bool) -> list[Place]:
         """Those whose last container is dead."""
-        taken = {one.place.partition for one in self.model.tracked if one.container.is_alive}
+        taken = {tracked.place.partition for tracked in self.model.tracked if tracked.container.is_alive}
         free = [place for place in self.places if place.partition not in taken]
         known = [place for place in free if not self.model.is_stranger(place)]
         return [place for place in known if (place.claim.uid in self.model.specs) is is_prepared]
@@ -294,7 +294,7 @@ class NodeMachine(RuleBasedStateMachine):
         return [claim for claim in self.model.claims if (claim.uid in self.model.specs) is is_prepared]
 
     def _preparable(self) -> list[Manifest]:
-        """Claims that are not prepared, unless a Prepare would wait for a session that nobody is there to open."""
+        """Returns the unprepared claims, unless a Prepare would wait for a session that no running service can open."""
         absent = self._claims(is_prepared=False)
         if self.stage.is_without_nri:
             return [claim for claim in absent if self._consumers(claim) and HOTPLUG not in claim.shares]
@@ -327,31 +327,35 @@ class NodeMachine(RuleBasedStateMachine):
         """Those that may register by UUID, told of or not."""
         can_register = self.stage.node.registry.is_up and self.stage.node.dra.is_up
         ended = (Status.STOPPED,)
-        return [one for one in self._running() if can_register and self.model.may_be_adopted(one) and one.status not in ended]
+        return [
+            tracked
+            for tracked in self._running()
+            if can_register and self.model.may_be_adopted(tracked) and tracked.status not in ended
+        ]
 
     def _present(self) -> list[Tracked]:
-        return [one for one in self.model.tracked if one.container.is_present]
+        return [tracked for tracked in self.model.tracked if tracked.container.is_present]
 
     def _in(self, state: ContainerState) -> list[Tracked]:
-        return [one for one in self._present() if one.container.state is state]
+        return [tracked for tracked in self._present() if tracked.container.state is state]
 
     def _running(self) -> list[Tracked]:
-        return [one for one in self._present() if one.container.pids]
+        return [tracked for tracked in self._present() if tracked.container.pids]
 
     def _recorded(self) -> list[Tracked]:
         """Those that may register: all others' calls are held until the deadline."""
         can_register = self.stage.node.registry.is_up and self.stage.node.dra.is_up
-        return [one for one in self._running() if can_register and one.status is Status.STARTED]
+        return [tracked for tracked in self._running() if can_register and tracked.status is Status.STARTED]
 
     def _unbound(self) -> list[Tracked]:
-        return [one for one in self.model.tracked if self.stage.node.dra.is_up and not one.is_bound]
+        return [tracked for tracked in self.model.tracked if self.stage.node.dra.is_up and not tracked.is_bound]
 
     def _released(self) -> list[Tracked]:
-        return [one for one in self.model.tracked if self.steps.may_ensure_late(one)]
+        return [tracked for tracked in self.model.tracked if self.steps.may_ensure_late(tracked)]
 
     def _untold(self) -> list[Tracked]:
-        """Those that may register by UUID, and of which nobody has told."""
-        return [one for one in self._with_uuid() if one.status is Status.ABSENT]
+        """Returns the unreported containers that may register by UUID."""
+        return [tracked for tracked in self._with_uuid() if tracked.status is Status.ABSENT]
 
     def _down(self) -> list[Service]:
         return [service for service in self.stage.node.services if not service.is_up]
@@ -368,9 +372,9 @@ class NodeMachine(RuleBasedStateMachine):
 
 @pytest.fixture
 def world(native: Path) -> Iterator[World]:
-    one = World(native)
-    yield one
-    one.close()
+    new_world = World(native)
+    yield new_world
+    new_world.close()
 
 
 @pytest.mark.timeout(1800)
@@ -425,8 +429,8 @@ def test_size_survives_every_restart_and_is_released_when_unused(
     }
 
 
-def _pick(those: Sequence[Any], number: int) -> Any:
-    return those[number % len(those)]
+def _pick(candidates: Sequence[Any], number: int) -> Any:
+    return candidates[number % len(candidates)]
 
 
 async def _nothing() -> None:

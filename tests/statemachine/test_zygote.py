@@ -21,8 +21,8 @@ _ENTRY = "vgpu_testkit.zygote.sample:{}"
 
 @pytest.fixture
 def zygote() -> Iterator[Zygote]:
-    with Zygote(["vgpu_testkit.zygote.sample"], environment={"OF_THE_ZYGOTE": "1"}) as one:
-        yield one
+    with Zygote(["vgpu_testkit.zygote.sample"], environment={"OF_THE_ZYGOTE": "1"}) as started:
+        yield started
 
 
 def _start(zygote: Zygote, function: str, log: Path, *arguments: str) -> ZygoteProcess:
@@ -86,7 +86,7 @@ def test_children_end_with_the_zygote(tmp_path: Path) -> None:
     os.close(pidfd)
 
 
-def test_zygote_ends_well_when_nobody_has_asked_how_a_child_ended(tmp_path: Path) -> None:
+def test_zygote_exits_cleanly_when_a_childs_exit_status_was_never_read(tmp_path: Path) -> None:
     with Zygote(["vgpu_testkit.zygote.sample"]) as zygote:
         child = _start(zygote, "leave", tmp_path / "log", "0")
         while child.is_running:
