@@ -31,20 +31,20 @@ def dynamic_gpu(index: int, board: str = "h100x8") -> Gpu:
     placements = tuple(
         MigPlacement(
             profile=profile_name(
-                compute_slices=one["slices"],
-                slices=one["slices"],
-                memory_mib=one["memory_mib"],
+                compute_slices=entry["slices"],
+                slices=entry["slices"],
+                memory_mib=entry["memory_mib"],
                 gpu_memory_bytes=memory_bytes,
-                kind=one["profile"],
+                kind=entry["profile"],
             ),
-            profile_id=one["id"],
+            profile_id=entry["id"],
             start=start,
-            memory_bytes=one["memory_mib"] * MIB,
-            encoders=one.get("encoders", 0),
-            **{key: one[key] for key in ("size", "multiprocessors", "copy_engines", "decoders", "jpeg_engines", "ofa_engines")},
+            memory_bytes=entry["memory_mib"] * MIB,
+            encoders=entry.get("encoders", 0),
+            **{key: entry[key] for key in ("size", "multiprocessors", "copy_engines", "decoders", "jpeg_engines", "ofa_engines")},
         )
-        for one in fixture.get("mig_profiles", ())
-        for start in one["starts"]
+        for entry in fixture.get("mig_profiles", ())
+        for start in entry["starts"]
     )
     gpu = h100(index)
     capability = tuple(model["compute_capability"])
@@ -62,9 +62,11 @@ def plain_gpu(index: int, board: str) -> Gpu:
 def static_gpus(board: str, *, first_index: int) -> list[Gpu]:
     """For each profile, a GPU with as many of its instances as fit, on a node without gpu-setup."""
     gpus = []
-    for index, profile in enumerate(dict.fromkeys(one.profile for one in dynamic_gpu(0, board).mig_placements), first_index):
+    for index, profile in enumerate(
+        dict.fromkeys(placement.profile for placement in dynamic_gpu(0, board).mig_placements), first_index
+    ):
         gpu = dynamic_gpu(index, board)
-        starts = [one.start for one in gpu.mig_placements if one.profile == profile]
+        starts = [placement.start for placement in gpu.mig_placements if placement.profile == profile]
         for start in starts[-1:] if "+me" in profile else starts:
             gpu = with_instance(gpu, profile, start)
         gpus.append(replace(gpu, mig_placements=(), blocked_slices=frozenset()))
@@ -74,7 +76,7 @@ def static_gpus(board: str, *, first_index: int) -> list[Gpu]:
 def nodes_by_mode(board: str) -> dict[str, tuple[list[Gpu], PublishRules]]:
     """The GPUs and rules of a node in each mode. GPU 0 is never in MIG mode. A board without MIG has only that GPU."""
     plain, dynamic = plain_gpu(0, board), dynamic_gpu(1, board)
-    profiles = sorted({one.profile for one in dynamic.mig_placements if one.profile.endswith(("gb", "+me"))})
+    profiles = sorted({placement.profile for placement in dynamic.mig_placements if placement.profile.endswith(("gb", "+me"))})
     return {
         "both": ([plain], PublishRules()),
         "shares": ([plain], pool_rules("deviceKind: vgpu")),
@@ -88,7 +90,7 @@ def nodes_by_mode(board: str) -> dict[str, tuple[list[Gpu], PublishRules]]:
 
 def with_instance(gpu: Gpu, profile: str, start: int, *, owner: ClaimUid | None = None) -> Gpu:
     """The GPU with one more instance. Without `owner`, an administrator created it."""
-    [placement] = [one for one in gpu.mig_placements if (one.profile, one.start) == (profile, start)]
+    [placement] = [placement for placement in gpu.mig_placements if (placement.profile, placement.start) == (profile, start)]
     uuid = MigUuid(f"MIG-5e5a3bb1-7d0c-4d58-9c1a-{gpu.index:08}{placement.profile_id:03}{start:x}")
     index = len(gpu.mig_devices)
     mig = MigDevice(uuid=uuid, owner=owner, index=index, gpu_instance=start + 1, compute_instance=0, **asdict(placement))

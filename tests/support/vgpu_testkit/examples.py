@@ -33,7 +33,7 @@ class Kind(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Example:
-    """`place` is PAGE:LINE."""
+    """An example in the manual. `place` is PAGE:LINE."""
 
     place: str
     kind: Kind
@@ -42,8 +42,8 @@ class Example:
 
 def examples(kind: Kind) -> dict[str, list[Object]]:
     """The documents of each such block, by its place."""
-    found = (one for page in PAGES for one in parse_examples(str(page.relative_to(ROOT)), page.read_text()))
-    return {one.place: one.documents for one in found if one.kind is kind}
+    found = (example for page in PAGES for example in parse_examples(str(page.relative_to(ROOT)), page.read_text()))
+    return {example.place: example.documents for example in found if example.kind is kind}
 
 
 def parse_examples(page: str, markdown: str) -> list[Example]:

@@ -48,8 +48,8 @@ def template(
 
 def parse_objects(manifest: str) -> dict[str, Object]:
     """The objects by KIND/NAME, without the hash that `helm template` appends to the name of a hook."""
-    objects = (one for one in yaml.load_all(manifest, yaml.CSafeLoader) if one)
-    return {f"{one['kind']}/{_HOOK_HASH.sub('', one['metadata']['name'])}": one for one in objects}
+    objects = (document for document in yaml.load_all(manifest, yaml.CSafeLoader) if document)
+    return {f"{document['kind']}/{_HOOK_HASH.sub('', document['metadata']['name'])}": document for document in objects}
 
 
 def enabled(*components: str) -> Object:

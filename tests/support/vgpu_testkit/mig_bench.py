@@ -73,7 +73,7 @@ class MigBench:
 
     def devices(self) -> list[str]:
         """The names of all instances that the driver has, also of those without a compute instance."""
-        return [self.name(one) for one in self.driver.instances()]
+        return [self.name(instance) for instance in self.driver.instances()]
 
     def name(self, instance: Instance) -> str:
         return f"gpu-{self.gpus.index(instance.gpu)}-mig-{instance.profile_id}-{instance.start}-{instance.size}"
@@ -82,7 +82,11 @@ class MigBench:
         """The instances whose two access nodes are in the claim's CDI devices, according to the driver's files."""
         nodes = {node["path"] for device in self.bench.cdi_devices(claim) for node in device["containerEdits"]["deviceNodes"]}
         with locked(self.bench.node.nvml_state.parent):  # the mock writes its state and the access files one after the other
-            return [self.name(one) for one in self.driver.instances() if one.uuid and self._access_nodes(one) <= nodes]
+            return [
+                self.name(instance)
+                for instance in self.driver.instances()
+                if instance.uuid and self._access_nodes(instance) <= nodes
+            ]
 
     async def until_devices(self, expected: list[str]) -> None:
         async def has_them() -> bool:

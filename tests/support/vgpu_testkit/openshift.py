@@ -39,9 +39,9 @@ class Rejected(Exception):
 
 def usable(objects: Iterable[Object], account: str, namespace: str) -> list[Object]:
     """The SCCs that RBAC lets a service account use. The most restrictive one comes first."""
-    by_name = {(one["kind"], one["metadata"]["name"]): one for one in objects}
+    by_name = {(manifest["kind"], manifest["metadata"]["name"]): manifest for manifest in objects}
     subject = {"kind": "ServiceAccount", "name": account, "namespace": namespace}
-    roles = [one["roleRef"] for one in by_name.values() if subject in one.get("subjects", ())]
+    roles = [binding["roleRef"] for binding in by_name.values() if subject in binding.get("subjects", ())]
     names = {
         name
         for role in roles
@@ -50,7 +50,7 @@ def usable(objects: Iterable[Object], account: str, namespace: str) -> list[Obje
         if "use" in rule["verbs"]
         for name in rule["resourceNames"]
     }
-    return [RESTRICTED, *(one for (kind, name), one in by_name.items() if kind == "SecurityContextConstraints" and name in names)]
+    return [RESTRICTED, *(scc for (kind, name), scc in by_name.items() if kind == "SecurityContextConstraints" and name in names)]
 
 
 def admit(pod: Object, constraints: Iterable[Object] = (RESTRICTED,)) -> Object:
@@ -61,7 +61,7 @@ def admit(pod: Object, constraints: Iterable[Object] = (RESTRICTED,)) -> Object:
     """
     required = pod.get("metadata", {}).get("annotations", {}).get("openshift.io/required-scc")
     errors = []
-    for scc in (one for one in constraints if required in (None, one["metadata"]["name"])):
+    for scc in (scc for scc in constraints if required in (None, scc["metadata"]["name"])):
         name, result = scc["metadata"]["name"], copy.deepcopy(pod)
         _set_defaults(result["spec"], scc)
         if not (fields := sorted(set(_violations(result["spec"], scc)))):
@@ -97,17 +97,19 @@ def _set_defaults(spec: Object, scc: Object) -> None:
 
 def _violations(spec: Object, scc: Object) -> Iterator[str]:
     shared = spec["securityContext"]
-    yield from (f"host{one}" for one in ("PID", "IPC", "Network") if spec.get(f"host{one}") and not scc[f"allowHost{one}"])
+    yield from (
+        f"host{suffix}" for suffix in ("PID", "IPC", "Network") if spec.get(f"host{suffix}") and not scc[f"allowHost{suffix}"]
+    )
     # The ServiceAccount admission plugin runs earlier, and adds the token's volume.
-    volumes = {kind for one in spec.get("volumes", ()) for kind in one if kind != "name"}
+    volumes = {kind for volume in spec.get("volumes", ()) for kind in volume if kind != "name"}
     volumes |= {"projected"} if spec.get("automountServiceAccountToken", True) else set()
     yield from volumes - (set(scc["volumes"]) - {"hostPath"}) - ({"hostPath"} if scc["allowHostDirVolumePlugin"] else set())
     if scc["fsGroup"]["type"] == "MustRunAs" and not any(
-        one["min"] <= shared["fsGroup"] <= one["max"] for one in scc["fsGroup"]["ranges"]
+        id_range["min"] <= shared["fsGroup"] <= id_range["max"] for id_range in scc["fsGroup"]["ranges"]
     ):
         yield "fsGroup"
     for container in containers(spec):
-        if not scc["allowHostPorts"] and any(one.get("hostPort") for one in container.get("ports", ())):
+        if not scc["allowHostPorts"] and any(port.get("hostPort") for port in container.get("ports", ())):
             yield "hostPort"
         yield from _container_violations(shared | container["securityContext"], scc)
 

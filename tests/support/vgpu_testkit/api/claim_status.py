@@ -106,8 +106,8 @@ class ClaimStore(ObjectStore):
         return self._get(request, None)
 
 
-def _device_id(one: dict[str, Any]) -> tuple[object, ...]:
-    return one["driver"], one["pool"], one["device"], one.get("shareID")
+def _device_id(device: dict[str, Any]) -> tuple[object, ...]:
+    return device["driver"], device["pool"], device["device"], device.get("shareID")
 
 
 def _new(kind: str) -> Any:

@@ -86,8 +86,13 @@ async def count_requests(root: Path, time: VirtualTime, *, claims: int, idle_s: 
 def claim_document(record: ClaimRecord) -> dict[str, object]:
     """The allocated ResourceClaim of a prepared claim."""
     results = [
-        {"driver": driver.NAME, "pool": one.pool, "device": one.device, **({"shareID": one.share_id} if one.share_id else {})}
-        for one in record.results
+        {
+            "driver": driver.NAME,
+            "pool": result.pool,
+            "device": result.device,
+            **({"shareID": result.share_id} if result.share_id else {}),
+        }
+        for result in record.results
     ]
     metadata = {"namespace": record.claim.namespace, "name": record.claim.name, "uid": record.claim.uid}
     return {"metadata": metadata, "status": {"allocation": {"devices": {"results": results}}}}

@@ -1,4 +1,4 @@
-"""Events, ResourceClaims and Pods in the stand-in API server: which objects it refuses, and how it answers for missing ones.
+"""Events, ResourceClaims and Pods in the stand-in API server: which objects it rejects, and how it answers for missing ones.
 
 Written from the API's documentation, without our own documents, because the tests check our documents against it.
 
@@ -106,7 +106,7 @@ class ObjectStore:
     def _list(self, request: web.Request, _: Any) -> web.Response:
         if not self.is_served:
             return web.Response(status=404, text="404 page not found\n")
-        items = [one for (namespace, _), one in self.stored.items() if namespace == request.match_info["namespace"]]
+        items = [document for (namespace, _), document in self.stored.items() if namespace == request.match_info["namespace"]]
         return web.json_response({"metadata": {"resourceVersion": "1"}, "items": items})
 
 

@@ -1,4 +1,4 @@
-"""The rules by which an API server refuses the claims of a Pod. Written from the API's source, without our own code.
+"""The rules by which an API server rejects the claims of a Pod. Written from the API's source, without our own code.
 
 Source: kubernetes pkg/apis/core/validation/validation.go: validatePodResourceClaims, validateResourceClaimNames.
 """
@@ -14,7 +14,7 @@ _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\Z")
 
 
 def refusals(pod: dict[str, Any]) -> list[str]:
-    """The reasons why an API server refuses this pod; empty where it accepts it."""
+    """Returns the reasons why an API server rejects this pod, or an empty list."""
     spec, metadata = pod["spec"], pod["metadata"]
     containers = [(f"spec.{field}[{i}]", c) for field in ("initContainers", "containers") for i, c in _numbered(spec, field)]
     known = {entry.get("name") for _, entry in _numbered(spec, "resourceClaims")}
@@ -54,7 +54,7 @@ def _claim_refusals(container: dict[str, Any], known: Container[Any], *, path: s
         name, request = claim.get("name", ""), claim.get("request", "")
         key = f"{name}/{request}" if request else name
         # Either the whole claim once, or each of its requests at most once.
-        if key in seen or name in seen or (not request and any(one.startswith(f"{name}/") for one in seen)):
+        if key in seen or name in seen or (not request and any(reference.startswith(f"{name}/") for reference in seen)):
             yield f"{path}[{i}]: Duplicate value: {key}"
         if request and not _LABEL.match(request):
             yield f"{path}[{i}].request: Invalid value: {request}"

@@ -72,11 +72,11 @@ class ApiServer:
                 await asyncio.sleep(0.005)
 
     def put(self, document: dict[str, Any]) -> dict[str, Any]:
-        """Stores a slice as somebody else would."""
+        """Stores a slice as another client would."""
         return self._store.put(_RESOURCE, slice_rules.as_stored(copy.deepcopy(document)))
 
     def change(self, name: str, mutate: Callable[[dict[str, Any]], None]) -> None:
-        """Changes a slice as somebody else would."""
+        """Changes a slice as another client would."""
         changed = copy.deepcopy(self._store.stored[_RESOURCE]["", name])
         mutate(changed)
         self.put(changed)

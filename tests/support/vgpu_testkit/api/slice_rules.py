@@ -1,4 +1,4 @@
-"""Which ResourceSlices an API server refuses, how it normalizes the others, and how a scheduler reads a pool of them.
+"""Which ResourceSlices an API server rejects, how it normalizes the others, and how a scheduler reads a pool of them.
 
 Written from the API's documentation, without our own codec, because the tests check our documents against it.
 
@@ -52,7 +52,7 @@ def refusals(slice_: dict[str, Any], *, release: tuple[int, ...]) -> list[str]:
 
 
 def immutable_refusals(old: dict[str, Any], new: dict[str, Any]) -> list[str]:
-    """The reasons why an API server refuses to update a slice to another."""
+    """Returns the reasons why an API server rejects this update of a slice."""
     fixed = (("driver",), ("nodeName",), ("pool", "name"))
     return [f"spec.{'.'.join(path)}: field is immutable" for path in fixed if _at(old["spec"], path) != _at(new["spec"], path)]
 

@@ -52,7 +52,7 @@ class Target(NamedTuple):
 
 
 def parse_target(path: str, query: Mapping[str, str]) -> Target:
-    """Raises Refused for a path that names no resource, and for a selector that the resource does not support."""
+    """Raises `Refused` for a path that names no resource, and for a selector that the resource does not support."""
     if not (found := _PATH.fullmatch(path)):
         raise Refused(404, "NotFound", "the server could not find the requested resource")
     group, namespace, resource, name = (part or "" for part in found.groups())

@@ -79,7 +79,7 @@ def _unpack(folder: Path) -> Path:
 
 def _patch(manifest: Path, code: Path) -> dict[str, Any]:
     workload = next(yaml.safe_load_all(manifest.read_text()))
-    containers = [{"name": one["name"], **_CONTAINER} for one in workload["spec"]["template"]["spec"]["containers"]]
+    containers = [{"name": container["name"], **_CONTAINER} for container in workload["spec"]["template"]["spec"]["containers"]]
     return {**workload, "spec": {"template": {"spec": {"containers": containers, "volumes": [_volume(code)]}}}}
 
 

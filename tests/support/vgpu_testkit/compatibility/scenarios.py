@@ -112,7 +112,7 @@ def dra_plugin_from(code: Path, bench: DraBench) -> Any:
         "LD_LIBRARY_PATH": str(bench.node.nvml_library.parent),  # up to d070a8e, NVML must be able to load libcuda
         "VGPU_HOST_ROOT": "/",  # the process is not in a container
     }
-    values = {one.name: getattr(bench.dra, one.name) for one in fields(Daemon)}
+    values = {field.name: getattr(bench.dra, field.name) for field in fields(Daemon)}
     return replace(Daemon(**values), environment=bench.dra.environment | environment)
 
 
@@ -129,7 +129,9 @@ def use_device_setup(bench: DraBench) -> Daemon:
     code = {name: value for name, value in bench.dra.environment.items() if name == "PYTHONPATH"}
     bench.dra.environment |= gpu_setup.peer_environment(bench.node)
     bench.dra.environment |= {"VGPU_MPS_DIR": str(bench.node.root / "mps"), "VGPU_HOST_MPS_DIR": "/run/nvidia/mps"}
-    return replace(Daemon(**{one.name: getattr(setup, one.name) for one in fields(Daemon)}), environment=setup.environment | code)
+    return replace(
+        Daemon(**{field.name: getattr(setup, field.name) for field in fields(Daemon)}), environment=setup.environment | code
+    )
 
 
 async def _share(bench: DraBench) -> None:

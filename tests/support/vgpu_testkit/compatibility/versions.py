@@ -28,7 +28,9 @@ def check_unchanged(version: str, repository: Path = REPOSITORY) -> None:
     if commit is None:
         return
     commands = (("diff", "--name-only", commit), ("ls-files", "--others", "--exclude-standard"))
-    changed = "".join(subprocess.check_output(["git", *one, "--", *_SHIPPED], cwd=repository, text=True) for one in commands)
+    changed = "".join(
+        subprocess.check_output(["git", *command, "--", *_SHIPPED], cwd=repository, text=True) for command in commands
+    )
     if changed:
         raise VersionReleased(
             f"version {version} was released at {commit}, and nodes keep the images of a tag that they have. "

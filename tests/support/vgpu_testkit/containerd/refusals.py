@@ -1,4 +1,4 @@
-"""Steps for tests of forbidden containers: get the words of a refusal, and prove that the refusal left nothing behind.
+"""Steps for tests of forbidden containers: get the message of a rejection, and prove that it left nothing behind.
 
 Knows the node only through `vgpu_node`.
 """
@@ -19,10 +19,10 @@ HALF = {5: Slice(memory_bytes=8 * GIB, cores_percent=50)}
 
 
 async def refused(node: VgpuNode, pod: Pod, spec: ContainerSpec, *, status: Status) -> str:
-    """Creates a container that must be refused. Returns the runtime's words, which nri-plugin's debug page must have, too.
+    """Creates a container that must be rejected. Returns the runtime's message, which nri-plugin's debug page must have, too.
 
     Raises:
-        AssertionError: it was created, or refused with another status.
+        AssertionError: it was created, or rejected with another status.
     """
     found, message = await _creation_refusal(node, pod, spec)
     assert found is status, message
@@ -34,7 +34,7 @@ async def refused(node: VgpuNode, pod: Pod, spec: ContainerSpec, *, status: Stat
 
 
 async def start_refused(node: VgpuNode, pod: Pod, spec: ContainerSpec) -> str:
-    """Starts a container that must be refused. Returns the reason. Removes the container, as kubelet would in time.
+    """Starts a container that must be rejected. Returns the reason. Removes the container, as kubelet would in time.
 
     Raises:
         AssertionError: it was started.
@@ -47,7 +47,7 @@ async def start_refused(node: VgpuNode, pod: Pod, spec: ContainerSpec) -> str:
 
 
 async def start_error(node: VgpuNode, pod: Pod, spec: ContainerSpec, container: str) -> str | None:
-    """Starts a created container. Returns why nri-plugin refused it, after it has exited. None if it was not refused.
+    """Starts a created container. Returns why nri-plugin rejected it, after it has exited. None if it was not rejected.
 
     containerd fails the call. CRI-O does not, and the container must fail in its start hook.
     """

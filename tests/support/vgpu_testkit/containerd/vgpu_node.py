@@ -122,7 +122,7 @@ class VgpuNode:
         return payload
 
     def binding(self, claim: Manifest) -> dict[str, Any] | None:
-        """The binding of the claim's only partition; None where nobody holds it."""
+        """Returns the binding of the claim's only partition, or None if it has no holder."""
         path = self.sole_partition(claim) / "binding.json"
         return json.loads(path.read_text()) if path.exists() else None
 

@@ -185,4 +185,4 @@ class MpsPod:
 
     def daemons(self) -> list[str]:
         """Every directory of a claim, also an unfinished one."""
-        return sorted(f"dra/{one.name}" for one in self.root.glob("dra/*"))
+        return sorted(f"dra/{path.name}" for path in self.root.glob("dra/*"))

@@ -145,7 +145,7 @@ class DraBench:
         return await self.answers_without_nri(*claims)
 
     async def answers_without_nri(self, *claims: Claim) -> Mapping[str, PrepareAnswer]:
-        """The same as `answers`, but nobody reports that nri-plugin lives."""
+        """Like `answers`, but without reporting that nri-plugin is alive."""
         async with wire.dialled(str(self._dra_socket), Timings()) as channel:
             return await wire.node_prepare(channel, V1, claims, timeout_s=PATIENCE_S)
 
@@ -164,7 +164,7 @@ class DraBench:
                 yield report
 
     async def call_dra(self, method: str, request: object, response: type) -> object:
-        """A call of the DRA service with any message, GRPCError for a refusal."""
+        """Calls the DRA service with any message. Raises GRPCError for a rejection."""
         return await call(self._dra_socket, f"/k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin/{method}", request, response)
 
     def cdi_devices(self, manifest: Manifest) -> list[dict[str, Any]]:
@@ -175,10 +175,10 @@ class DraBench:
 
     def shown(self, manifest: Manifest, container: Container, *further: Manifest) -> partitions.Container:
         """The container as nri-plugin reports it after the runtime has applied the CDI edits of its devices."""
-        edits = [one for m in (manifest, *further) for one in self._edits(m, container)]
-        env = [entry.partition("=") for one in edits for entry in one["env"]]
-        mounts = {m["containerPath"]: m for one in edits for m in one["mounts"]}
-        nodes = {n["path"] for one in edits for n in one["deviceNodes"]}
+        edits = [edit for m in (manifest, *further) for edit in self._edits(m, container)]
+        env = [entry.partition("=") for edit in edits for entry in edit["env"]]
+        mounts = {m["containerPath"]: m for edit in edits for m in edit["mounts"]}
+        nodes = {n["path"] for edit in edits for n in edit["deviceNodes"]}
         return partitions.Container(
             runtime_id=container.runtime_id,
             name=container.name,
@@ -208,7 +208,7 @@ class DraBench:
     async def register(self, manifest: Manifest, container: Container) -> tuple[str, str]:
         """Calls BindPartition with the UUID that CDI gives to the container. Returns the claim and partition that it got."""
         prefix = "MANAGER_CLIENT_REGISTER_UUID="
-        env = [entry for one in self._edits(manifest, container) for entry in one["env"]]
+        env = [entry for edit in self._edits(manifest, container) for entry in edit["env"]]
         (register_uuid,) = {entry.removeprefix(prefix) for entry in env if entry.startswith(prefix)}
         return await self.calls.bind_partition(
             register_uuid, runtime_id=container.runtime_id, pod_uid=container.pod_uid, pid=container.pid

@@ -1,4 +1,4 @@
-"""Calls dra-plugin's two private sockets as nri-plugin and registry do, and raises each refusal as a plain gRPC error."""
+"""Calls dra-plugin's two private sockets as nri-plugin and registry do, and raises each rejection as a plain gRPC error."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _T = TypeVar("_T")
 
 
 class ConnectionBroke(Exception):
-    """Raised when dra-plugin is away or went away during the call."""
+    """Raised when dra-plugin is unavailable, or disconnects during the call."""
 
 
 class Raw:
@@ -38,9 +38,9 @@ class Raw:
 
 
 class DraCalls:
-    """Every call dials anew, so that it reaches whoever serves the path now.
+    """A client that reconnects for every call, so that it reaches the process that serves the path now.
 
-    All raise GRPCError for a refusal and ConnectionBroke when there is no answer.
+    All raise GRPCError for a rejection and ConnectionBroke when there is no answer.
     """
 
     def __init__(self, run_dir: Path) -> None:
@@ -65,7 +65,7 @@ class DraCalls:
         await self._partition_call("RecordStart", request, partitions.RecordStartResponse)
 
     async def release(self, runtime_id: str, stage: Any, *, start_error: str = "") -> None:
-        """`stage` is a protobuf enum value, or a number that is none."""
+        """Calls ReleasePartition. `stage` is a protobuf enum value, or an invalid number."""
         request = partitions.ReleasePartitionRequest(runtime_id=runtime_id, stage=stage, start_error=start_error)
         await self._partition_call("ReleasePartition", request, partitions.ReleasePartitionResponse)
 

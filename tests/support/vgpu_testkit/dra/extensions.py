@@ -37,6 +37,6 @@ async def extend(node: VgpuNode, pod: Pod, container: str = "main", **share: Any
 
 
 def run_unprivileged(bench: DraBench, container: Container) -> None:
-    """`DraBench.run`, for a container with HOTPLUG."""
+    """Like `DraBench.run`, for a container with HOTPLUG."""
     bench.run(container)
     bench.host.write_process(container.pid, cgroup=container.cgroup, files={"status": UNPRIVILEGED_STATUS})

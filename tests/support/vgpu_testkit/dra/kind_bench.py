@@ -95,13 +95,13 @@ class KindBench:
         while len(self._history) > 1 and self._history[1][0] <= _now_s() - stale_s:
             del self._history[0]  # an informer lags, but never returns to an earlier state
         seen = self._history[0][1]
-        usage = Usage(DeviceUse(DeviceId(driver.NAME, _NODE, one.device), {}) for one in self.claims.values())
-        for one in read_devices(seen).get(_NODE, ()):
-            is_free = len(usage.consumed[one.id]) < (2 if one.is_shared else 1) and usage.has_counters(one)
-            if one.id.device.startswith(prefix) and is_free and not one.taints and not one.pool.missing_slices:
+        usage = Usage(DeviceUse(DeviceId(driver.NAME, _NODE, claim.device), {}) for claim in self.claims.values())
+        for device in read_devices(seen).get(_NODE, ()):
+            is_free = len(usage.consumed[device.id]) < (2 if device.is_shared else 1) and usage.has_counters(device)
+            if device.id.device.startswith(prefix) and is_free and not device.taints and not device.pool.missing_slices:
                 self._count += 1
                 name = f"default/claim-{self._count}"
-                self.claims[name] = Claim(device=DeviceName(one.id.device), stored_at_s=_now_s() + binding_s)
+                self.claims[name] = Claim(device=DeviceName(device.id.device), stored_at_s=_now_s() + binding_s)
                 return name
         return None
 
@@ -112,7 +112,7 @@ class KindBench:
     def shown(self) -> str:
         """The stored devices. `+` marks counters, and `!` a taint."""
         found = (device for spec in self._specs() for device in spec.get("devices", ()))
-        return " ".join(f"{one['name']}{'+' * ('consumesCounters' in one)}{'!' * ('taints' in one)}" for one in found)
+        return " ".join(f"{device['name']}{'+' * ('consumesCounters' in device)}{'!' * ('taints' in device)}" for device in found)
 
     async def published(self) -> kinds.StoredDevices:
         return kinds.parse_published(self._specs())
@@ -132,13 +132,13 @@ class KindBench:
     def _stored(self) -> DevicesByClaim:
         if self.failure is not None:
             raise self.failure
-        return {name: frozenset({one.device}) for name, one in self.claims.items() if one.stored_at_s <= _now_s()}
+        return {name: frozenset({claim.device}) for name, claim in self.claims.items() if claim.stored_at_s <= _now_s()}
 
     def _prepared(self) -> DevicesByClaim:
-        return {name: frozenset({one.device}) for name, one in self.claims.items() if one.is_prepared}
+        return {name: frozenset({claim.device}) for name, claim in self.claims.items() if claim.is_prepared}
 
     def _specs(self) -> list[Any]:
-        return [one["spec"] for _, one in sorted(self._slices.items())]
+        return [resource_slice["spec"] for _, resource_slice in sorted(self._slices.items())]
 
     async def _publish(self) -> None:
         while True:
@@ -155,7 +155,7 @@ class KindBench:
                     await self._is_due.wait()
 
     async def _write(self, offer: devices.PublishedDevices) -> None:
-        stored = [parse_slice(JsonObject(doc=one)) for one in self._slices.values()]
+        stored = [parse_slice(JsonObject(doc=resource_slice)) for resource_slice in self._slices.values()]
         for write in pool.plan_pool(pool.contents(offer.gpus, offer.counter_sets), stored=stored, owner=_OWNER).writes:
             await self.time.advance(0.25)
             if isinstance(write, DeleteSlice):
@@ -164,7 +164,7 @@ class KindBench:
                 name = write.document["metadata"]["generateName"]
                 metadata = {**write.document["metadata"], "name": name, "uid": name, "resourceVersion": "1"}
                 self._slices[name] = {**write.document, "metadata": metadata}
-            self._history.append((_now_s(), [one for _, one in sorted(self._slices.items())]))
+            self._history.append((_now_s(), [resource_slice for _, resource_slice in sorted(self._slices.items())]))
 
 
 def _now_s() -> float:

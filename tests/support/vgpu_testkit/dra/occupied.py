@@ -1,4 +1,4 @@
-"""A node with a free claim, and claims whose container runs, was stopped, or died unseen, for tests of refusals."""
+"""A node with a free claim, and claims whose container runs, was stopped, or died unseen, for tests of rejections."""
 
 from __future__ import annotations
 

@@ -100,7 +100,7 @@ Step = Callable[[SceneT], Awaitable[None]]
 
 @dataclass(frozen=True, kw_only=True)
 class Operation(Generic[SceneT]):
-    """`act` in the state that `before` leads to. `retry` is what its caller does after it failed, by default the same again.
+    """Runs `act` in the state that `before` creates. `retry` is what its caller does after a failure, by default `act`.
 
     `expected` are calls that must be among those counted, in this order, each with the end of its path.
     """

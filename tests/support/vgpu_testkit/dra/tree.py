@@ -202,7 +202,7 @@ class DraTree:
     def snapshot(self) -> dict[str, FileState]:
         """Inode, mtime and content of everything under the manager and the CDI directory, by path.
 
-        Without the registration sockets, which each dra-plugin makes anew, and the states that were reported in Events.
+        Without the registration sockets, which each dra-plugin recreates, and the states that were reported in Events.
         """
         return {
             os.path.relpath(path, self.root): (status.st_ino, status.st_mtime_ns, _content(path))

@@ -42,7 +42,7 @@ def connections() -> bytes:
 
 
 def calls() -> bytes:
-    """A registration in due form, which is refused: the names are those of no container."""
+    """Returns a well-formed registration, which is rejected because its names match no container."""
     return garbage.call(ROUTE, garbage.message(b"\x0a\x01p\x12\x01c"))
 
 

@@ -71,7 +71,7 @@ def _without_the_drawn(raw: bytes, uuids: Mapping[bytes, bytes]) -> bytes:
 def stamps(*roots: Path) -> dict[str, Stamp]:
     """Inode, times and size of each root and of every entry below it, by path.
 
-    The directories of registration sockets are left out: each dra-plugin makes these sockets anew.
+    The directories of registration sockets are left out: each dra-plugin recreates these sockets.
     """
     rows = [row for row in (*((path, path.stat()) for path in roots), *_walk(roots)) if "registry" not in row[0].parts]
     return {str(path): Stamp(inode=s.st_ino, mtime_ns=s.st_mtime_ns, ctime_ns=s.st_ctime_ns, size=s.st_size) for path, s in rows}

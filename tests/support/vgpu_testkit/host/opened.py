@@ -1,4 +1,4 @@
-"""Notices whether somebody opens a file, also if the file is closed again at once. The kernel tells it (inotify)."""
+"""Detects with inotify whether any process opens a file, even if it closes the file at once."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 A document says what it has: "objects" by resource, "answers" by path for anything else, and "hidden", the resources that the user
 sees only in the namespace "default". A resource without a list is forbidden. With "expires", a list has changed when its second
-page is asked for. With "busy", so many requests are refused first. An answer with "gzip" has this body in base64. It is sent as
+page is asked for. With "busy", so many requests are rejected first. An answer with "gzip" has this body in base64. It is sent as
 compressed, whatever it is. "unwatchable" has the resources that the user may list but not watch.
 """
 
@@ -57,7 +57,7 @@ class ApiServer:
     def change(self, resource: str, before: Object | None, after: Object | None) -> None:
         """Creates, replaces or deletes an object."""
         with self._changed:
-            kept = [one for one in self.objects(resource) if one is not before]
+            kept = [document for document in self.objects(resource) if document is not before]
             self._known["objects"][resource] = [*kept, after] if after else kept
             self._store.record(resource, before, after)
             self._changed.notify_all()
@@ -66,8 +66,8 @@ class ApiServer:
         """Cuts off each watch in the middle of a line. The changes happen before a client can reconnect."""
         with self._changed:
             self._drops += 1
-            for one in changes:
-                self.change(*one)
+            for change in changes:
+                self.change(*change)
             if compacts:
                 self._store.compact()
             self._changed.notify_all()

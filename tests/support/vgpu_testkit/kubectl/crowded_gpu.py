@@ -40,7 +40,7 @@ class CrowdedGpu(WritableApi):
 
     @property
     def companions(self) -> int:
-        return sum(one["metadata"]["name"].startswith("notebook-vgpu-") for one in self.objects("pods"))
+        return sum(pod["metadata"]["name"].startswith("notebook-vgpu-") for pod in self.objects("pods"))
 
     def show_capacity(self) -> None:
         """Makes the user an administrator, who can see the GPU."""
@@ -51,12 +51,12 @@ class CrowdedGpu(WritableApi):
     def leave_free(self, memory_bytes: int, cores: int = 30) -> None:
         """Another namespace takes the rest of the GPU."""
         claims = self.objects("resourceclaims")
-        claims[:] = [one for one in claims if one["metadata"]["namespace"] == "default"]
+        claims[:] = [claim for claim in claims if claim["metadata"]["namespace"] == "default"]
         rest = {"memory": 80 * GIB - self.size.memory_bytes - memory_bytes, "cores": 100 - self.size.cores_percent - cores}
         claims.append({**_allocate(claim("rival", device="vgpu-3"), rest), "metadata": {"namespace": "other", "name": "rival"}})
 
     def report(self, *, is_running: bool = True, **values: int) -> None:
-        """A monitor reports these fields of the notebook's PartUse."""
+        """Makes a monitor report these fields of the notebook's `DeviceUsage`."""
         part = DeviceUsage(gpu_uuid="GPU-0003", device="vgpu-3", **values)  # type: ignore[arg-type]
         mine = (ContainerUsage(namespace="default", pod="notebook", pod_uid=UID, container="main", parts=(part,)),)
         use = NodeUsage(node="node-a", gpus=(), containers=mine if is_running else (), exited=() if is_running else mine)
@@ -83,7 +83,7 @@ class CrowdedGpu(WritableApi):
     def _schedule(self, new: Object) -> None:
         if new["kind"] != "Pod":
             return
-        (held,) = (one for one in self.objects("resourceclaims") if one["metadata"]["name"] == new["metadata"]["name"])
+        (held,) = (claim for claim in self.objects("resourceclaims") if claim["metadata"]["name"] == new["metadata"]["name"])
         total = sum(self._allocated("other").values(), self.size + _amount(_requested(held)))
         if total.memory_bytes > 80 * GIB or total.cores_percent > 100:
             new["status"] = {"phase": "Pending", "conditions": [_FULL]}
@@ -92,8 +92,10 @@ class CrowdedGpu(WritableApi):
             new["status"]["phase"] = "Running"
 
     def _allocated(self, namespace: str) -> dict[str, Amount]:
-        claims = (one for one in self.objects("resourceclaims") if one["metadata"]["namespace"] == namespace and one["status"])
-        return {one["metadata"]["name"]: _amount(_result(one)["consumedCapacity"]) for one in claims}
+        claims = (
+            claim for claim in self.objects("resourceclaims") if claim["metadata"]["namespace"] == namespace and claim["status"]
+        )
+        return {claim["metadata"]["name"]: _amount(_result(claim)["consumedCapacity"]) for claim in claims}
 
 
 def _requested(document: Object) -> Object:

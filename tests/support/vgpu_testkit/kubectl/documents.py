@@ -15,7 +15,7 @@ def device_class(name: str, device_type: str, **spec: str) -> Object:
     return {"metadata": {"name": name}, "spec": {"selectors": [{"cel": {"expression": selector}}], **spec}}
 
 
-CLASSES = tuple(device_class(f"{one}-manager", one) for one in ("vgpu", "gpu", "mig"))
+CLASSES = tuple(device_class(f"{kind}-manager", kind) for kind in ("vgpu", "gpu", "mig"))
 
 
 def slice_of(node: str, *devices: Object) -> Object:
@@ -32,7 +32,7 @@ def slice_of(node: str, *devices: Object) -> Object:
 
 
 def share_device(number: int, *, gib: int = 80, taints: tuple[Object, ...] = ()) -> Object:
-    """A GPU that is given away in shares."""
+    """Returns a device for the shares of a GPU."""
     return {
         "name": f"vgpu-{number}",
         "allowMultipleAllocations": True,

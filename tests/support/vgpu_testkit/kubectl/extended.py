@@ -34,8 +34,10 @@ def pod_with(name: str, *claims: str, node: str = "node-a") -> Object:
         "metadata": {"namespace": "default", "name": name, "uid": TARGET_UID},
         "spec": {
             "nodeName": node,
-            "resourceClaims": [{"name": one, "resourceClaimName": one} for one in claims],
-            "containers": [{"name": "main", "image": "any", "resources": {"claims": [{"name": one} for one in claims]}}],
+            "resourceClaims": [{"name": claim_name, "resourceClaimName": claim_name} for claim_name in claims],
+            "containers": [
+                {"name": "main", "image": "any", "resources": {"claims": [{"name": claim_name} for claim_name in claims]}}
+            ],
         },
         "status": {"phase": "Running" if node else "Pending"},
     }

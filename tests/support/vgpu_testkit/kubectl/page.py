@@ -126,14 +126,14 @@ class Page:
 
     def all(self, selector: str) -> Sequence[WebElement]:
         """What is there and can be seen."""
-        return [one for one in self.browser.find_elements(By.CSS_SELECTOR, selector) if one.is_displayed()]
+        return [element for element in self.browser.find_elements(By.CSS_SELECTOR, selector) if element.is_displayed()]
 
     def texts(self, selector: str) -> list[str]:
-        return [one.text for one in self.all(selector)]
+        return [element.text for element in self.all(selector)]
 
     def told(self, selector: str) -> list[str]:
         """What a screen reader says."""
-        return [one.accessible_name for one in self.all(selector)]
+        return [element.accessible_name for element in self.all(selector)]
 
     def search(self, text: str) -> None:
         field = self.browser.find_element(By.ID, "search")

@@ -44,7 +44,7 @@ def random_node(random: Random, name: str) -> Object:
 def random_slices(random: Random, node: Object) -> list[Object]:
     gpus = [random.choice([h100, h100, l4, l4, with_mig])(index) for index in range(random.randint(2, 4), 6)]
     rules = PublishRules(ratios=Ratios(cores_percent=random.choice([100, 100, 200, 80]), memory_percent=random.choice([100, 50])))
-    tainted = [one for one in gpus if random.random() < 0.15]
+    tainted = [gpu for gpu in gpus if random.random() < 0.15]
     return published(node["metadata"]["name"], *gpus, tainted=tainted, rules=rules, uid=node["metadata"]["uid"])
 
 

@@ -105,11 +105,11 @@ class Shares:
     def advice(self, *arguments):
         """By pod: the findings, the suggested GiB and cores, and the commands."""
         return {
-            one["pod"]: (
-                ", ".join(one["findings"]),
-                one["suggested"]["memory_bytes"] / GIB,
-                one["suggested"]["cores_percent"],
-                [action["command"] or action["change"] for action in one["actions"]],
+            share["pod"]: (
+                ", ".join(share["findings"]),
+                share["suggested"]["memory_bytes"] / GIB,
+                share["suggested"]["cores_percent"],
+                [action["command"] or action["change"] for action in share["actions"]],
             )
-            for one in self.found(*arguments)
+            for share in self.found(*arguments)
         }

@@ -51,7 +51,7 @@ def extension_of_notebook(name: str, *, gib: int, cores: int, gpu: int = 3, uid:
 
 
 class WritableApi(ApiServer):
-    """`on_create` can change or reject a new object. `admit` also sees dry runs.
+    """An API server that accepts writes. `on_create` can change or reject a new object. `admit` also sees dry runs.
 
     Objects named in `held` stay Terminating. `denied` has verbs.
     """
@@ -76,7 +76,7 @@ class WritableApi(ApiServer):
                 self.on_create(body)
                 self.objects(resource).append(body)
             return body
-        found = next((one for one in self.objects(resource) if one["metadata"]["name"] == name), None)
+        found = next((document for document in self.objects(resource) if document["metadata"]["name"] == name), None)
         if found is None:
             raise Refused(404, "NotFound", f'{resource} "{name}" not found')
         if method == "PATCH":

@@ -33,7 +33,7 @@ def l4(index: int) -> Gpu:
 def with_mig(index: int) -> Gpu:
     """An H100 with a 1g.10gb and a 3g.40gb."""
     large = replace(MIG, profile="3g.40gb", profile_id=9, start=4, size=4, memory_bytes=40192 * MIB)
-    migs = tuple(replace(one, uuid=MigUuid(f"{one.uuid[:-2]}{index}{one.start}")) for one in (MIG, large))
+    migs = tuple(replace(mig, uuid=MigUuid(f"{mig.uuid[:-2]}{index}{mig.start}")) for mig in (MIG, large))
     return replace(h100(index), is_mig=True, mig_devices=migs)
 
 
@@ -46,19 +46,19 @@ def published(
     features: Features = _FEATURES,
 ) -> list[Object]:
     """The ResourceSlices of a node."""
-    taints: Any = {one.uuid: (XID,) for one in tainted}
+    taints: Any = {gpu.uuid: (XID,) for gpu in tainted}
     rules = rules or PublishRules()
-    limited = frozenset(one.uuid for one in gpus if rules.has_driver_limits)
+    limited = frozenset(gpu.uuid for gpu in gpus if rules.has_driver_limits)
     offer = devices.plan_devices(
         replace(INVENTORY, gpus=gpus, driver_limited=limited), rules=rules, features=features, taints=taints
     )
     owner = pool.PoolOwner(node=NodeName(node), node_uid=uid)
     plan = pool.plan_pool(pool.contents(offer.gpus, offer.counter_sets), stored=(), owner=owner)
-    return [dict(one.document) for one in plan.writes if isinstance(one, CreateSlice)]
+    return [dict(write.document) for write in plan.writes if isinstance(write, CreateSlice)]
 
 
 def request(device_class: str, *selectors: str, **fields: Any) -> Object:
-    return {"deviceClassName": device_class, "selectors": [{"cel": {"expression": one}} for one in selectors], **fields}
+    return {"deviceClassName": device_class, "selectors": [{"cel": {"expression": selector}} for selector in selectors], **fields}
 
 
 def share(gib: int, cores: int, *selectors: str, **fields: Any) -> Object:
@@ -68,17 +68,17 @@ def share(gib: int, cores: int, *selectors: str, **fields: Any) -> Object:
 def claim_for(*requests: Object | list[Object], constraints: Sequence[Object] = (), name: str = "waiting") -> Object:
     """An unallocated claim with the requests r0, r1 and so on. A list stands for firstAvailable."""
     entries = [
-        {"name": f"r{number}", "exactly": one}
-        if isinstance(one, dict)
-        else {"name": f"r{number}", "firstAvailable": [{"name": f"s{place}", **sub} for place, sub in enumerate(one)]}
-        for number, one in enumerate(requests)
+        {"name": f"r{number}", "exactly": request}
+        if isinstance(request, dict)
+        else {"name": f"r{number}", "firstAvailable": [{"name": f"s{place}", **sub} for place, sub in enumerate(request)]}
+        for number, request in enumerate(requests)
     ]
     spec = {"devices": {"requests": entries, "constraints": list(constraints)}}
     return {"metadata": {"namespace": "default", "name": name}, "spec": spec}
 
 
 def pod_for(name: str, *claims: Object, limits: Object | None = None, **spec: Any) -> Object:
-    entries = [{"name": f"c{number}", "resourceClaimName": one["metadata"]["name"]} for number, one in enumerate(claims)]
+    entries = [{"name": f"c{number}", "resourceClaimName": claim["metadata"]["name"]} for number, claim in enumerate(claims)]
     container = {"name": "main", "image": "none", "resources": {"limits": limits or {}}}
     return {
         "metadata": {"namespace": "default", "name": name},

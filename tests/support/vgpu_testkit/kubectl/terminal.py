@@ -71,7 +71,7 @@ EVENT = {
 }
 
 
-# As the console scripts do, which a virtual environment has only after it was made anew.
+# As the console scripts do, which a virtual environment has only after it was recreated.
 _PROGRAM = "import sys; del sys.argv[0]; from vgpu_kubectl.app import main; main()"
 _PRELOAD = (
     "vgpu_kubectl.app",
@@ -80,7 +80,7 @@ _PRELOAD = (
 
 
 class Terminal:
-    """`objects` has the documents of the cluster by resource, `answers` what else is answered by path.
+    """A user's terminal. `objects` has the cluster's documents by resource, and `answers` other responses by path.
 
     The user sees the resources in `hidden` only in the namespace `default`.
     """

@@ -130,7 +130,7 @@ class DeviceManager:
         """Gives a container so many devices, and returns them with the plugin's answer.
 
         Raises:
-            AdmissionFailed: there are too few, or the plugin refuses.
+            AdmissionFailed: there are too few, or the plugin rejects the request.
         """
         healthy = {name for name, device in self.health.get(resource, {}).items() if device.health == "Healthy"}
         if not healthy:
@@ -230,7 +230,7 @@ class DeviceManager:
         request = api.PreferredAllocationRequest(container_requests=[asked])
         with _admission():
             answer = await self._serving(resource).call("GetPreferredAllocation", request, api.PreferredAllocationResponse)
-        preferred = [one for one in answer.container_responses[0].deviceIDs if one in free]
+        preferred = [device_id for device_id in answer.container_responses[0].deviceIDs if device_id in free]
         return set([*preferred, *sorted(free - set(preferred))][:count])
 
     async def _ask(self, resource: str, chosen: set[str]) -> api.ContainerAllocateResponse:

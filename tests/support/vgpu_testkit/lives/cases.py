@@ -153,10 +153,10 @@ def clashes(case: Case, claim: CaseClaim, containers: Sequence[CaseContainer], r
     return [
         *combinations(pods, 2),
         *(
-            (one.name, other.name)
+            (container.name, other.name)
             for shared in shared_at_prepare(claim, users)
-            for one, other in combinations(sorted(shared.containers, key=lambda c: c.name), 2)
-            if runs_beside(one, other)
+            for container, other in combinations(sorted(shared.containers, key=lambda c: c.name), 2)
+            if runs_beside(container, other)
         ),
         *(
             (user.name, str(other.ref))
@@ -167,11 +167,11 @@ def clashes(case: Case, claim: CaseClaim, containers: Sequence[CaseContainer], r
     ]
 
 
-def runs_beside(one: CaseContainer, other: CaseContainer) -> bool:
+def runs_beside(container: CaseContainer, other: CaseContainer) -> bool:
     """Whether both can be running: a table of what kubelet does, for containers of one pod."""
-    if one.pod != other.pod:
+    if container.pod != other.pod:
         return True
-    first, then = sorted((one, other), key=lambda c: (c.kind is APP, c.position))
+    first, then = sorted((container, other), key=lambda c: (c.kind is APP, c.position))
     return {
         (INIT, INIT): False,
         (INIT, SIDECAR): False,
@@ -222,6 +222,6 @@ def _references(draw: st.DrawFn, claims: Sequence[CaseClaim]) -> dict[int, tuple
 
 
 def _of_claim(claim: CaseClaim) -> st.SearchStrategy[tuple[str | None, ...]]:
-    one = st.sampled_from(sorted(claim.gpus)).map(lambda r: (r,))
+    single = st.sampled_from(sorted(claim.gpus)).map(lambda r: (r,))
     several = st.lists(st.sampled_from([WHOLE, *sorted(claim.gpus)]), min_size=1, max_size=3, unique=True).map(tuple)
-    return st.one_of(one, one, several)
+    return st.one_of(single, single, several)

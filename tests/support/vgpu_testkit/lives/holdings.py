@@ -1,4 +1,4 @@
-"""The values of `model`: the containers of a case, the partitions that they hold, and the refusals that are right."""
+"""The values of `model`: the containers of a case, the partitions that they hold, and the valid rejections."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Place = tuple[int, str]  # the claim's number, the partition's name
 
 @dataclass(frozen=True, kw_only=True)
 class Refusal:
-    """A refusal that is right: its class, and texts that its message must contain."""
+    """A valid rejection: its class, and texts that its message must contain."""
 
     kind: type[VgpuError]
     names: tuple[str, ...] = ()

@@ -1,6 +1,6 @@
 """Plays the claims and containers of a case on a real claims/ tree, and compares each step with the model.
 
-A container is made anew only when its last attempt has no process, as kubelet does. Otherwise every order is tried, also those
+A container is recreated only when its last attempt has no process, as kubelet does. Otherwise every order is tried, also those
 that kubelet never causes.
 """
 
@@ -87,7 +87,7 @@ class Life:
         )
 
     def create(self, container: CaseContainer) -> None:
-        """Makes the next attempt of a container. With NRI dra-plugin may refuse it."""
+        """Creates the next attempt of a container. With NRI, dra-plugin may reject it."""
         attempt = Attempt(
             of=container,
             runtime_id=f"{len(self.model.attempts):012x}{'c0' * 26}",
@@ -120,7 +120,7 @@ class Life:
         return attempt.is_alive and not attempt.was_started and is_clean
 
     def start(self, attempt: Attempt) -> None:
-        """Starts the container's first process. With NRI dra-plugin may refuse it."""
+        """Starts the container's first process. With NRI dra-plugin may reject it."""
         attempt.was_started = attempt.runs = True
         self._run(attempt)
         if self.is_nri_there and not self.record_start(attempt):
@@ -148,7 +148,7 @@ class Life:
             self.model.registered(attempt, says=says)
 
     def register_as_another(self, attempt: Attempt, uuid: RegisterUuid) -> None:
-        """Registers the container with the UUID of another partition, which must be refused."""
+        """Registers the container with the UUID of another partition, which must be rejected."""
         with pytest.raises(VgpuError):
             self._bind(attempt, uuid, "")
 

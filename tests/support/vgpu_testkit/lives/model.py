@@ -1,6 +1,6 @@
 """A model of which container may hold which partition, kept as a few tables.
 
-Says of each operation whether it must succeed, and which refusals are right where it must not.
+Says of each operation whether it must succeed, and otherwise which rejections are valid.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class Model:
     # EnsurePartition
 
     def ensure_refusals(self, attempt: Attempt, *, session: int) -> list[Refusal]:
-        """The refusals that EnsurePartition may answer. Without any it must succeed."""
+        """Returns the rejections that EnsurePartition may answer with. Without any, it must succeed."""
         if not self.is_current(attempt):
             return [Refusal(kind=PermissionRefused, names=(str(attempt.of),))]
         if (names := self._misfits(attempt)) is not None:
@@ -141,7 +141,7 @@ class Model:
     # BindPartition
 
     def bind_refusals(self, attempt: Attempt, *, says: str) -> list[Refusal]:
-        """The refusals that a registration with the container's own UUID may get."""
+        """Returns the rejections that a registration with the container's own UUID may get."""
         if not self.is_current(attempt):
             return [Refusal(kind=PermissionRefused)]
         place = self.eager_place(attempt)

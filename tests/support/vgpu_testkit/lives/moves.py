@@ -11,7 +11,7 @@ from vgpu_testkit.lives.cases import CaseContainer
 from vgpu_testkit.lives.holdings import Attempt
 from vgpu_testkit.lives.life import Life
 
-ANYWAY = (None,)  # for a step that is done to nobody
+ANYWAY = (None,)  # for a step without a target
 
 
 class Move(NamedTuple):

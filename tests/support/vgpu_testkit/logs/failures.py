@@ -29,7 +29,7 @@ def find_failures(lines: Iterable[str]) -> list[str]:
             failures.append(raw)
         elif raw:
             raw.append(line)
-    return ["\n".join(one).rstrip() for one in failures]
+    return ["\n".join(lines).rstrip() for lines in failures]
 
 
 def _structured(line: str) -> list[list[str]]:

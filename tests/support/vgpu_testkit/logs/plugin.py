@@ -52,10 +52,12 @@ def logs_of_module() -> None:
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
     expected = [text for marker in item.iter_markers("expects_traceback") for text in marker.args]
-    failures = [one for one in watched.take_failures() if not any(text in one.text for text in expected)]
+    failures = [failure for failure in watched.take_failures() if not any(text in failure.text for text in expected)]
     if not failures:
         return report
-    summary = f"unexpected failures in the logs of {', '.join(sorted({one.service for one in failures}))}: {len(failures)}"
+    summary = (
+        f"unexpected failures in the logs of {', '.join(sorted({failure.service for failure in failures}))}: {len(failures)}"
+    )
     text = "\n\n".join((summary, *map(str, failures[:_SHOWN])))
     if report.failed:
         report.sections.append(("Failures of services", text))

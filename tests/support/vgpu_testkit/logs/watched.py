@@ -18,7 +18,7 @@ from vgpu_testkit.logs.failures import find_failures
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Failure:
-    """`service` is the name of a process, such as `dra-plugin`, or NAMESPACE/POD/CONTAINER."""
+    """A failure in a log. `service` is the name of a process, such as `dra-plugin`, or NAMESPACE/POD/CONTAINER."""
 
     service: str
     text: str
@@ -98,7 +98,7 @@ def assert_clean_logs(*services: str) -> dict[str, int]:
         found = {pattern: [log for log in _of_module if fnmatchcase(log.service, pattern)] for pattern in services}
         missing = [pattern for pattern, logs in found.items() if not logs]
         assert not missing, f"no log of {missing} was read, only of {sorted({log.service for log in _of_module})}"
-        failures = [str(one) for logs in found.values() for log in logs for one in log.failures]
+        failures = [str(failure) for logs in found.values() for log in logs for failure in log.failures]
         assert not failures, "\n\n".join(failures)
         return {pattern: sum(log.lines for log in logs) for pattern, logs in found.items()}
 
@@ -128,7 +128,7 @@ def _close(key: tuple[int, int]) -> None:
 
 
 def _read(log: _Log, *, end: bytes = b"") -> None:
-    """`end` completes a last line whose writer was killed."""
+    """Reads the log's new lines. `end` completes a last line whose writer was killed."""
     data = log.unfinished + b"".join(iter(lambda: os.read(log.fd, 1 << 16), b""))
     if not data:
         return

@@ -20,9 +20,9 @@ def devices_by_claim(cdi_dir: Path) -> dict[str, list[dict[str, Any]]]:
     for file in sorted(cdi_dir.glob("k8s.manager.nvidia.com-claim_*.json"), reverse=True):
         with suppress(FileNotFoundError):
             spec = json.loads(file.read_bytes())
-            for device in (one for one in spec["devices"] if len(one["name"]) > _UID_LENGTH):  # not a list of GPUs
+            for device in (device for device in spec["devices"] if len(device["name"]) > _UID_LENGTH):  # not a list of GPUs
                 known = found.setdefault(device["name"][:_UID_LENGTH], [])
-                assert device["name"] not in [one["name"] for one in known], f"{device['name']} is defined twice"
+                assert device["name"] not in [device["name"] for device in known], f"{device['name']} is defined twice"
                 known.append({**device, "containerEdits": _merged(spec.get("containerEdits", {}), device["containerEdits"])})
     return found
 

@@ -33,7 +33,7 @@ def lookup(name: str, version: int = 12000) -> tuple[int, int, int | None]:
 
 def call(name: str, *arguments: object) -> None:
     function = ctypes.CFUNCTYPE(ctypes.c_int)(lookup(name)[2] or 0)
-    if result := function(*(c_uint64(each) if isinstance(each, int) else each for each in arguments)):
+    if result := function(*(c_uint64(argument) if isinstance(argument, int) else argument for argument in arguments)):
         raise Failed(result)
 
 

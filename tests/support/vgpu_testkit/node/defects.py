@@ -6,17 +6,17 @@ from pathlib import Path
 
 # The defects of vgpu-manager's library at commit 3d7f66d. Source: its library/src/cuda_hook.c and loader.c.
 UPSTREAM_3D7F66D = (
-    "array-2d-unlimited",  # cuArray3DCreate with a depth of 0 is never refused
+    "array-2d-unlimited",  # cuArray3DCreate with a depth of 0 is never rejected
     "array-overcounted",  # an array is checked as 8 times its size
     "async-synchronizes",  # each async allocation waits for its stream
     "capture-hangs",  # with a compute limit, each launch after the first waits until NVML has had a utilization sample
     "compute-graphs-after-256",  # launches are unlimited for a graph that is instantiated while 256 others exist
     "compute-loose",  # a limit of 30 % allows 72 %
-    "context-unlimited",  # cuCtxCreate is never refused
+    "context-unlimited",  # cuCtxCreate is never rejected
     "deepbind-bypass",  # code that is loaded with RTLD_DEEPBIND reaches the driver directly
     "fatal-sighup",  # after the first CUDA call, an ignored SIGHUP or SIGINT terminates the process
     "graph-unlimited",  # a graph's allocations are checked one by one during capture, but not at its launch
-    "heap-unlimited",  # the heap of malloc() in kernels is never refused
+    "heap-unlimited",  # the heap of malloc() in kernels is never rejected
     "host-managed-unlimited",  # managed memory with CU_MEM_ATTACH_HOST is checked, but not counted
     "oversubscription-skips-vmm",  # VMM, explicit pools and arrays exceed the resident part of a share
     "pool-cache-counted",  # a pool's cached memory counts against its reuse
@@ -28,9 +28,9 @@ UPSTREAM_3D7F66D = (
 )
 ALL = (
     *UPSTREAM_3D7F66D,
-    *(f"{route}-unlimited" for route in ("array", "async", "pitch", "pool", "vmm")),  # counted, but never refused
+    *(f"{route}-unlimited" for route in ("array", "async", "pitch", "pool", "vmm")),  # counted, but never rejected
     "compute-ex-unlimited",  # cuLaunchKernelEx is not throttled
-    "counts-nothing",  # shows the limit as the total, and the driver's free memory up to the limit; refuses nothing
+    "counts-nothing",  # shows the limit as the total, and the driver's free memory up to the limit; rejects nothing
     "free-not-counted",  # freed memory stays counted
     "managed-unlimited",  # managed memory is neither checked nor counted
     "proc-address-unhooked",  # cuGetProcAddress returns the driver's functions

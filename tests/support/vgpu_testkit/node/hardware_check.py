@@ -104,7 +104,7 @@ def run(node: Node, *arguments: object, gpu: str | None = "1", **environment: st
 
 
 def run_with_library(node: Node, native: Path, *names: str, arguments: tuple[str, ...] = ()) -> Outcome:
-    """`names` are the library's defects."""
+    """Runs the hardware check with a library that has the defects `names`."""
     defects.write_library(native, library := node.root / "library.so", *names)
     return run(node, "--library", library, *arguments, PROBE_PRELOAD=str(native / "libvirtual_time.so"))
 

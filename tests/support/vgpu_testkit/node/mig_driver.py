@@ -54,7 +54,7 @@ class MigDriver:
         state = self._state()
         return [
             Instance(
-                gpu=one["uuid"],
+                gpu=gpu_state["uuid"],
                 profile_id=entry["profile_id"],
                 start=entry["start"],
                 size=_size(state, entry["profile_id"]),
@@ -62,14 +62,14 @@ class MigDriver:
                 uuid=entry.get("uuid"),
                 created_us=entry.get("created_us", 0),
             )
-            for one in state["gpus"]
-            if gpu in (None, one["uuid"])
-            for entry in sorted(_entries(one), key=lambda entry: entry["start"])
+            for gpu_state in state["gpus"]
+            if gpu in (None, gpu_state["uuid"])
+            for entry in sorted(_entries(gpu_state), key=lambda entry: entry["start"])
         ]
 
     def placements(self, gpu: str | None = None) -> list[tuple[int, int]]:
         """The profile ID and first memory slice of each of `instances`."""
-        return [(one.profile_id, one.start) for one in self.instances(gpu)]
+        return [(instance.profile_id, instance.start) for instance in self.instances(gpu)]
 
     def time_slice(self, gpu: str) -> str:
         """Default, Short, Medium or Long."""
@@ -77,7 +77,7 @@ class MigDriver:
 
     def changed_time_slices(self) -> list[str]:
         """The time slices of all GPUs that are not the default."""
-        return [one for one in map(self.time_slice, self.gpus) if one != "Default"]
+        return [interval for interval in map(self.time_slice, self.gpus) if interval != "Default"]
 
     def count_exclusive_gpus(self) -> int:
         """How many GPUs are in the compute mode EXCLUSIVE_PROCESS."""
@@ -92,31 +92,31 @@ class MigDriver:
         """
 
         def add(state: _Entry) -> None:
-            one, end = _gpu(state, gpu), start + _size(state, profile_id)
-            assert one["mig_mode"] == 1, f"{gpu} is not in MIG mode"
-            for other in _entries(one):
+            gpu_state, end = _gpu(state, gpu), start + _size(state, profile_id)
+            assert gpu_state["mig_mode"] == 1, f"{gpu} is not in MIG mode"
+            for other in _entries(gpu_state):
                 assert end <= other["start"] or other["start"] + _size(state, other["profile_id"]) <= start, f"overlaps {other}"
             now_us = time.time_ns() // 1000
             entry = mig.device(gpu, profile_id=profile_id, start=start, profiles=state["mig_profiles"])
             entry |= {"created_us": now_us, "compute_created_us": now_us}
-            entry["uuid"] = f"{entry['uuid'][:-12]}{one.get('mig_epoch', 0) % 100:02}{entry['uuid'][-10:]}"
+            entry["uuid"] = f"{entry['uuid'][:-12]}{gpu_state.get('mig_epoch', 0) % 100:02}{entry['uuid'][-10:]}"
             if not has_compute_instance:
                 del entry["uuid"]
-            one.setdefault(_LISTS[0] if has_compute_instance else _LISTS[1], []).append(entry)
-            folder, minor = self._folder(one, entry), 3 + (one["minor"] * 15 + entry["gpu_instance"]) * 9
+            gpu_state.setdefault(_LISTS[0] if has_compute_instance else _LISTS[1], []).append(entry)
+            folder, minor = self._folder(gpu_state, entry), 3 + (gpu_state["minor"] * 15 + entry["gpu_instance"]) * 9
             mig._make_capability(folder / "access", self._node.dev_root, minor=minor)
             if has_compute_instance:
                 mig._make_capability(folder / "ci0/access", self._node.dev_root, minor=minor + 1)
 
         self._node.update_nvml(add)
-        return next(one for one in self.instances(gpu) if one.start == start)
+        return next(instance for instance in self.instances(gpu) if instance.start == start)
 
     def destroy(self, gpu: str, start: int) -> None:
-        """Destroys the GPU instance at this memory slice and its compute instances, whoever created them."""
+        """Destroys the GPU instance at this memory slice and its compute instances, regardless of their creator."""
 
-        def remove(one: _Entry) -> None:
-            shutil.rmtree(self._folder(one, _at(one, start)))
-            one.update({name: [entry for entry in one.get(name, ()) if entry["start"] != start] for name in _LISTS})
+        def remove(gpu_state: _Entry) -> None:
+            shutil.rmtree(self._folder(gpu_state, _at(gpu_state, start)))
+            gpu_state.update({name: [entry for entry in gpu_state.get(name, ()) if entry["start"] != start] for name in _LISTS})
 
         self._update(gpu, remove)
 
@@ -127,12 +127,12 @@ class MigDriver:
         """
 
         def clear(state: _Entry) -> None:
-            for one in state["gpus"]:
-                if gpu in (None, one["uuid"]):
-                    epoch = one.get("mig_epoch", 0)
-                    mig.reset(one, proc_root=self._node.proc_root, dev_root=self._node.dev_root)
+            for gpu_state in state["gpus"]:
+                if gpu in (None, gpu_state["uuid"]):
+                    epoch = gpu_state.get("mig_epoch", 0)
+                    mig.reset(gpu_state, proc_root=self._node.proc_root, dev_root=self._node.dev_root)
                     if keeps_uuids:
-                        one["mig_epoch"] = epoch
+                        gpu_state["mig_epoch"] = epoch
 
         self._node.update_nvml(clear)
 
@@ -141,15 +141,21 @@ class MigDriver:
         """In the block, a process runs on the MIG device at this memory slice. A context of the mock libcuda counts too."""
         pid = _USER_PID + start
 
-        def add(one: _Entry) -> None:
-            place = {"gpu_instance": _at(one, start)["gpu_instance"], "compute_instance": _at(one, start)["compute_instance"]}
-            one.setdefault("processes", []).append({"pid": pid, "used_mib": 300, **place})
+        def add(gpu_state: _Entry) -> None:
+            place = {
+                "gpu_instance": _at(gpu_state, start)["gpu_instance"],
+                "compute_instance": _at(gpu_state, start)["compute_instance"],
+            }
+            gpu_state.setdefault("processes", []).append({"pid": pid, "used_mib": 300, **place})
 
         self._update(gpu, add)
         try:
             yield
         finally:
-            self._update(gpu, lambda one: one.update(processes=[other for other in one["processes"] if other["pid"] != pid]))
+            self._update(
+                gpu,
+                lambda gpu_state: gpu_state.update(processes=[other for other in gpu_state["processes"] if other["pid"] != pid]),
+            )
 
     def kill_caller_of(self, function: str) -> None:
         """Until `node.heal()`, a process that calls this NVML function gets SIGKILL before the call has any effect.

@@ -23,7 +23,7 @@ _OWN_PIDS = 100
 
 @dataclass(frozen=True, kw_only=True)
 class ProbeContainer:
-    """`manager_dir` has a stand-in library that reads its limits there."""
+    """The container of a probe. `manager_dir` has a stand-in library that reads its limits there."""
 
     node: Node
     manager_dir: Path

@@ -17,7 +17,7 @@ ON_ONE_SWITCH, ON_SWITCHES, ON_HOST_BRIDGE, ON_NUMA_NODE, ACROSS_SOCKETS = 10, 2
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Machine:
-    """`levels` has a row for each GPU, `nvlinks` the links between two GPUs, the lower index first.
+    """A GPU topology. `levels` has a row for each GPU, `nvlinks` the links between two GPUs, the lower index first.
 
     `switch_links` is the number of links from each GPU to the NVSwitches.
     """
@@ -32,9 +32,9 @@ class Machine:
         for index, gpu in enumerate(state["gpus"][: len(self.levels)]):
             gpu["ancestors"] = list(self.levels[index])
             gpu["nvlinks"] = [
-                state["gpus"][two if index == one else one]["pci_bus_id"]
-                for (one, two), count in self.nvlinks.items()
-                if index in (one, two)
+                state["gpus"][second if index == first else first]["pci_bus_id"]
+                for (first, second), count in self.nvlinks.items()
+                if index in (first, second)
                 for _ in range(count)
             ] + ["switch"] * self.switch_links
 
@@ -42,12 +42,12 @@ class Machine:
 def _tree(count: int, *branches: tuple[int, int]) -> tuple[tuple[int, ...], ...]:
     """The levels where GPUs with neighbouring indexes are closest. A branch has a number of GPUs and the level between them."""
 
-    def level(one: int, other: int) -> int:
-        if one == other:
+    def level(gpu: int, other: int) -> int:
+        if gpu == other:
             return 0
-        return next((level for size, level in branches if one // size == other // size), ACROSS_SOCKETS)
+        return next((level for size, level in branches if gpu // size == other // size), ACROSS_SOCKETS)
 
-    return tuple(tuple(level(one, other) for other in range(count)) for one in range(count))
+    return tuple(tuple(level(gpu, other) for other in range(count)) for gpu in range(count))
 
 
 _DOUBLE = ((0, 3), (0, 4), (1, 2), (1, 5), (2, 3), (4, 7), (5, 6), (6, 7))

@@ -10,7 +10,10 @@ from vgpu_simulator.node.daemons import Daemon, Stack
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Way:
-    """`has_nri`: the runtime has it and nri-plugin runs. `uses_nri`: dra-plugin may assign through it (gate NRISupport)."""
+    """A way to assign partitions.
+
+    `has_nri`: the runtime has NRI and nri-plugin runs. `uses_nri`: dra-plugin may assign through it (feature gate NRISupport).
+    """
 
     has_nri: bool
     uses_nri: bool

@@ -31,7 +31,7 @@ async def running(config: Config, timing: app.Timing) -> AsyncIterator[None]:
 
 
 async def page(config: Config, path: str) -> str:
-    """A page of the instance in charge, or of this process's instance while that waits."""
+    """Returns a page of the active instance, or of this process's instance while that is on standby."""
     waiting = waiting_socket(config.debug_socket, os.getpid())
     _, text = await read_page(waiting if waiting.exists() else config.debug_socket, path)
     return text

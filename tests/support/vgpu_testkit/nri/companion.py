@@ -32,10 +32,10 @@ class NriCompanion:
         self._session.finish((), at_ns=_SESSION)
 
     async def live(self) -> None:
-        """Tells dra-plugin that the session lives. Does nothing where dra-plugin is away."""
+        """Tells dra-plugin that the session is alive. Does nothing if dra-plugin is unavailable."""
         async with _PatientSocket(str(self._socket), peer="dra-plugin", clock=time.monotonic) as peer:
             client = PartitionsClient(peer)
-            with suppress(NotReady):  # it is away: whoever calls it next finds out
+            with suppress(NotReady):  # it is unavailable, which its next caller will notice
                 if not await client.renew(self._session):
                     await client.synchronize((), session_id=self._session.id)
 

@@ -24,7 +24,9 @@ _METHODS = ("EnsurePartition", "CheckAllocation", "RecordStart", "ReleasePartiti
 
 
 class FakePartitions:
-    """`faults` maps a method to what it raises; a method in `hung` answers only once its event is set;
+    """A stand-in for dra-plugin's partition service.
+
+    `faults` maps a method to what it raises; a method in `hung` answers only once its event is set;
     one in `garbled` answers bytes that are no message.
 
     As the real one does, it knows a session only after its Synchronize, and forgets all of them in a restart (`forget`).

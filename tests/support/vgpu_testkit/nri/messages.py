@@ -43,7 +43,7 @@ def start(runtime_id: str = ID, *, env: tuple[str, ...] = (GRANT,), pid: int = 4
 
 
 def stop(runtime_id: str = ID) -> nri.StopContainerRequest:
-    """As after a refused create, and when the sandbox is gone: the id, and neither env nor pod."""
+    """As after a rejected create, and when the sandbox is gone: the id, and neither env nor pod."""
     return nri.StopContainerRequest(container=nri.Container(id=runtime_id, name="train"))
 
 

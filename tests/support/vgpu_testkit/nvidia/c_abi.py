@@ -35,7 +35,7 @@ def evaluate(source: Path, expressions: Iterable[str], *options: str) -> dict[st
         AssertionError: one does not compile.
     """
     wanted = sorted(set(expressions))
-    lines = "".join(f'__asm__("# value %c0" :: "n"((long long)({one})));\n' for one in wanted)
+    lines = "".join(f'__asm__("# value %c0" :: "n"((long long)({expression})));\n' for expression in wanted)
     assembly = _compile(source, f"void values_(void) {{\n{lines}}}", "-S", "-o", "-", *options)
     return dict(zip(wanted, map(int, re.findall(r"# value (-?\d+)", assembly)), strict=True))
 
@@ -43,14 +43,16 @@ def evaluate(source: Path, expressions: Iterable[str], *options: str) -> dict[st
 def signatures(source: Path, names: Iterable[str], *options: str) -> Signatures:
     """The parameters of those functions in `names` that `source` declares or defines."""
     types = _parameter_types(source, set(names), options)
-    used = {one for parameters in types.values() for one in parameters}
-    pointers = {one for one in used if one.endswith("*") and not re.fullmatch(r"(const )?void \*", one)}
+    used = {c_type for parameters in types.values() for c_type in parameters}
+    pointers = {c_type for c_type in used if c_type.endswith("*") and not re.fullmatch(r"(const )?void \*", c_type)}
     size, kind, target = "sizeof({})", "__builtin_classify_type(*({} *)0)", "sizeof(*({})0)"
     values = evaluate(source, [*map(size.format, used), *map(kind.format, used), *map(target.format, pointers)], *options)
 
-    def describe(one: str) -> Parameter:
-        is_float = values[kind.format(one)] == _REAL_TYPE_CLASS
-        return Parameter(size_bytes=values[size.format(one)], is_float=is_float, target_bytes=values.get(target.format(one)))
+    def describe(c_type: str) -> Parameter:
+        is_float = values[kind.format(c_type)] == _REAL_TYPE_CLASS
+        return Parameter(
+            size_bytes=values[size.format(c_type)], is_float=is_float, target_bytes=values.get(target.format(c_type))
+        )
 
     return {name: list(map(describe, parameters)) for name, parameters in types.items()}
 
@@ -58,10 +60,10 @@ def signatures(source: Path, names: Iterable[str], *options: str) -> Signatures:
 def mismatches(ours: Signatures, theirs: Signatures) -> dict[str, tuple[list[Parameter], list[Parameter] | None]]:
     """Our functions that they lack or declare differently, with both signatures."""
 
-    def agree(one: list[Parameter], other: list[Parameter] | None) -> bool:
-        return other is not None and len(one) == len(other) and all(map(Parameter.fits, one, other))
+    def agree(signature: list[Parameter], other: list[Parameter] | None) -> bool:
+        return other is not None and len(signature) == len(other) and all(map(Parameter.fits, signature, other))
 
-    return {name: (one, theirs.get(name)) for name, one in ours.items() if not agree(one, theirs.get(name))}
+    return {name: (signature, theirs.get(name)) for name, signature in ours.items() if not agree(signature, theirs.get(name))}
 
 
 def exports(library: Path) -> set[str]:
@@ -77,7 +79,7 @@ def _parameter_types(source: Path, names: set[str], options: tuple[str, ...]) ->
     for kind, name, text in declarations:
         parameters = [] if text == "void" else text.split(", ")
         if name in names:  # only a definition (F) lists the names of its parameters
-            found[name] = [re.sub(r" ?\w+$", "", one) if kind == "F" else one for one in parameters]
+            found[name] = [re.sub(r" ?\w+$", "", parameter) if kind == "F" else parameter for parameter in parameters]
     return found
 
 

@@ -83,12 +83,12 @@ class GpuOperator:
 
     def remove_handler(self) -> None:
         """What the toolkit does on SIGTERM. Its SIGHUP kills containerd, and systemd restarts it after kubelet's calls failed."""
-        pods = [one["metadata"] for one in self.cluster.api.get("/api/v1/pods")["items"]]
-        failures = [f"KillPodSandbox.*{one['uid']}" for one in pods if "deletionTimestamp" in one]
+        pods = [pod["metadata"] for pod in self.cluster.api.get("/api/v1/pods")["items"]]
+        failures = [f"KillPodSandbox.*{metadata['uid']}" for metadata in pods if "deletionTimestamp" in metadata]
         log = self.cluster.log("kubelet")
         self.cluster.kill(CONTAINERD)
         try:
-            wait_until(lambda: all(re.search(one, log.read_text()) for one in failures), "kubelet fails to stop the pods")
+            wait_until(lambda: all(re.search(pattern, log.read_text()) for pattern in failures), "kubelet fails to stop the pods")
         finally:
             others = tuple(name for name in configuration.RUNTIME_HANDLERS if name != "nvidia")
             with mock.patch.object(configuration, "RUNTIME_HANDLERS", others):
@@ -113,7 +113,7 @@ class GpuOperator:
         api.create(_DAEMONSETS, {"metadata": {"name": "nvidia-driver"}, "spec": daemon})
         try:
             kubectl(self.cluster, "cordon", self.cluster.node_name)
-            wait_until(lambda: any("nodeName" in one["spec"] for one in api.get(_DRIVER_PODS)["items"]), "a driver pod exists")
+            wait_until(lambda: any("nodeName" in pod["spec"] for pod in api.get(_DRIVER_PODS)["items"]), "a driver pod exists")
             self.label("paused-for-driver-upgrade")
             yield
         finally:
@@ -125,9 +125,9 @@ class GpuOperator:
     def clients(self) -> list[str]:
         """The DaemonSets of the pods that k8s-driver-manager waits for before it unloads the driver."""
         pods = [
-            one for one in self.cluster.api.get("/api/v1/pods")["items"] if CLIENT_LABEL in one["spec"].get("nodeSelector", {})
+            pod for pod in self.cluster.api.get("/api/v1/pods")["items"] if CLIENT_LABEL in pod["spec"].get("nodeSelector", {})
         ]
-        return sorted(one["metadata"]["ownerReferences"][0]["name"] for one in pods)
+        return sorted(pod["metadata"]["ownerReferences"][0]["name"] for pod in pods)
 
     def label(self, value: str | None) -> None:
         self.cluster.api.patch(f"/api/v1/nodes/{self.cluster.node_name}", {"metadata": {"labels": {CLIENT_LABEL: value}}})

@@ -15,7 +15,9 @@ _ALWAYS = "UNINITIALIZED INVALID_ARGUMENT NOT_SUPPORTED NO_PERMISSION FUNCTION_N
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """`outcome` holds for the errors that every call gets and for those in `also`, unless `but` names another one.
+    """The expected result of a failing NVML call.
+
+    `outcome` holds for the errors that every call gets and for those in `also`, unless `but` names another one.
 
     `gpu` is the index of the GPU for which the call fails, None for all. A fallback is called only `without` another function.
     """

@@ -93,7 +93,7 @@ class Probe:
 
 
 def differences(before: Facts, after: Facts, prefix: str = "") -> Iterator[str]:
-    """`-path` for each fact that is missing, and `path=value` for each that has changed."""
+    """Yields `-path` for each fact that is missing, and `path=value` for each that has changed."""
     for name, value in before.items():
         if name not in after:
             yield f"-{prefix}{name}"

@@ -46,7 +46,10 @@ class Run:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Node:
-    """`targets` has the labels that differ between the scrapes of its monitor, with their times and phases in seconds."""
+    """The history of a node.
+
+    `targets` has the labels that differ between the scrapes of its monitor, with their times and phases in seconds.
+    """
 
     name: str
     during: Sequence[Minutes]
@@ -66,8 +69,8 @@ def at(minutes: float) -> str:
 def store(root: Path, nodes: Sequence[Node], others: Sequence[tuple[Sample, float]] = ()) -> None:
     """Writes the blocks. `others` are further samples with their minutes."""
     series: defaultdict[tuple[str, str], list[tuple[float, float]]] = defaultdict(list)
-    for (name, labels, value), minute in (*(one for node in nodes for one in _scrapes(node)), *others):
-        text = ",".join(f"{key}={json.dumps(one, ensure_ascii=False)}" for key, one in labels.items() if one)
+    for (name, labels, value), minute in (*(scrape for node in nodes for scrape in _scrapes(node)), *others):
+        text = ",".join(f"{key}={json.dumps(text, ensure_ascii=False)}" for key, text in labels.items() if text)
         series[name, text.replace("\\u001b", "\x1b")].append((START + minute * 60, value))
     lines = (
         f"{name}{{{labels}}} {value} {time:.3f}\n" for (name, labels), found in series.items() for time, value in sorted(found)
@@ -114,7 +117,7 @@ def _scrape(node: Node, minute: float) -> Iterator[Sample]:
     runs = [run for run in node.runs if _is_in(minute, run.during)]
     for pod, labels in {run.pod: run.labels for run in runs if run.labels is not None}.items():
         yield "kube_pod_labels", {"job": "kube-state-metrics", **_pod(pod), **labels}, 1
-    is_down = any(_is_in(minute, one) for one in node.down)
+    is_down = any(_is_in(minute, period) for period in node.down)
     yield "up", own, int(not is_down)
     if is_down:
         return

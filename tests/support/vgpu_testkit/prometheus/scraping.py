@@ -30,7 +30,7 @@ def scrape_config(
             _relabeling("__meta_kubernetes_pod_container_name", target_label="container"),
             _relabeling("__meta_kubernetes_pod_name", target_label="pod"),
             {"target_label": "job", "replacement": "vgpu-manager/vgpu-manager"},
-            *(_as_prometheus_spells(one) for one in endpoint["relabelings"]),
+            *(_as_prometheus_spells(rule) for rule in endpoint["relabelings"]),
         ],
         "static_configs": [target for node, daemon_set in pods for target in _targets(node, daemon_set, ports)],
     }

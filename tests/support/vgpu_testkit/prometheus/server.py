@@ -28,7 +28,7 @@ _PARTS = {"histogram": ("_bucket", "_count", "_sum"), "summary": ("", "_count", 
 
 
 class PrometheusFailed(Exception):
-    """Raised when Prometheus refuses a query, or does not do what a test waits for."""
+    """Raised when Prometheus rejects a query, or does not do what a test waits for."""
 
 
 def promtool(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
@@ -126,7 +126,7 @@ class Scraped:
         """The series of the answer.
 
         Raises:
-            PrometheusFailed: it refuses the expression.
+            PrometheusFailed: it rejects the expression.
         """
         found: list[dict[str, Any]] = self.server.ask("query", query=expression, time=self.at)["result"]
         return found

@@ -25,15 +25,19 @@ def containers(node_root: Path) -> dict[str, ContainerSpec]:
     pod = _pod("base")
     assert pod["hostPID"]
     volumes = {volume["name"]: _source(volume, node_root) for volume in pod["volumes"]}
-    return {one["name"]: _container(one, pod["securityContext"], volumes) for one in pod["containers"]}
+    return {container["name"]: _container(container, pod["securityContext"], volumes) for container in pod["containers"]}
 
 
 def library_set(node_root: Path, index: int = 0) -> ContainerSpec:
     """An init container of the installer, with its command and image. The first copies the library, the second installs it."""
     pod = yaml.safe_load((_KUSTOMIZE / "components/library-set/installer.yaml").read_text())["spec"]["template"]["spec"]
-    one = pod["initContainers"][index]
+    init_container = pod["initContainers"][index]
     volumes = {volume["name"]: _source(volume, node_root) for volume in pod["volumes"]}
-    return replace(_container(one, pod["securityContext"], volumes), image=one["image"], command=tuple(one["command"]))
+    return replace(
+        _container(init_container, pod["securityContext"], volumes),
+        image=init_container["image"],
+        command=tuple(init_container["command"]),
+    )
 
 
 def _pod(directory: str) -> dict[str, Any]:

@@ -63,7 +63,7 @@ def main() -> None:
     finally:
         stack.stop()
         containerd.stop()
-    failures = {one.name: find_failures(one.log.read_text().splitlines()) for one in stack.daemons}
+    failures = {daemon.name: find_failures(daemon.log.read_text().splitlines()) for daemon in stack.daemons}
     assert not any(failures.values()), failures  # this is not pytest's process, so nothing else reads the logs
     print(json.dumps(reached))
 
@@ -82,7 +82,7 @@ async def _reached(stack: Stack, containerd: Containerd, manifests: Path) -> dic
 
 
 def _furnish_dev(dev: Path) -> None:
-    """What a node has in /dev beside its GPUs: a disk, the terminal of somebody who is logged in, and further file systems."""
+    """Adds what a node has in /dev besides its GPUs: a disk, a logged-in user's terminal, and further file systems."""
     os.mknod(dev / "null", stat.S_IFCHR | 0o666, os.makedev(1, 3))
     os.mknod(dev / "disk", stat.S_IFBLK | 0o660, os.makedev(*_first_disk()))
     for name, kind in {"pts": "devpts", "mqueue": "tmpfs", "shm": "tmpfs"}.items():
@@ -119,7 +119,7 @@ def _node_processes() -> dict[str, int]:
 
 
 async def _tenants(node: VgpuNode) -> dict[str, int]:
-    """Processes of tenants, by their rights. The first container has a share of a GPU."""
+    """Returns the processes of tenants, by their privileges. The first container has a share of a GPU."""
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
     found = {}
     for number, (who, rights) in enumerate(_TENANTS.items()):

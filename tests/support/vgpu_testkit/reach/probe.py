@@ -65,7 +65,7 @@ def _done_with(path: str) -> Iterator[tuple[str, str]]:
 
 
 def _mount_points() -> set[str]:
-    """All but two of /dev: nobody makes files in the one, and the other is the pod's own."""
+    """Returns all mount points but two of /dev: no process creates files in the first, and the second is the pod's own."""
     with open("/proc/self/mountinfo") as table:
         return {line.split()[4] for line in table} - {"/dev/pts", "/dev/shm"}
 

@@ -17,8 +17,8 @@ async def register(socket: PurePath, *, pod_uid: str = "", container: str = "", 
     """Registers this process for a container, on a connection of its own, by names or by the UUID of its partition.
 
     Raises:
-        GRPCError: registry refused.
-        ConnectionBroke: it went away, or is.
+        GRPCError: registry rejected the call.
+        ConnectionBroke: registry is unavailable, or disconnected.
     """
     channel = Channel(path=str(socket))
     request = ContainerDeviceRequest(pod_uid=pod_uid, container_name=container, register_uuid=register_uuid)

@@ -45,7 +45,7 @@ class PreparedPartition:
 
 @dataclass(slots=True)
 class DraStandIn(RegistrationsBase):
-    """Keeps what it was sent; writes bindings and PID lists, or refuses with `refusal`. For the claims of `busy_with` it is
+    """Records its requests. Writes bindings and PID lists, or fails with `refusal`. For the claims of `busy_with` it is
     unavailable. Without `looks_itself` it is of a version that writes the list that it is sent. `own_pids` are the PIDs that
     processes have in their containers, by host PID: it lists them too.
     """
@@ -144,7 +144,7 @@ class DraStandIn(RegistrationsBase):
 
 @asynccontextmanager
 async def served(node: RegistryNode, service: Any) -> AsyncIterator[None]:
-    """`service` (what grpclib serves) on the private socket of dra-plugin while the context lasts."""
+    """Serves the grpclib `service` on the private socket of dra-plugin while the context lasts."""
     path = node.run_dir / "registrations" / "claims.sock"
     path.parent.mkdir(exist_ok=True)
     server = GrpcServer([service], name="dra stand-in", limits=PeerLimits())

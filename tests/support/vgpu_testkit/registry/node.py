@@ -115,7 +115,7 @@ class RegistryNode:
         ]
 
     def process(self, pid: int, cgroup: str, *, ticks: int = 1000) -> None:
-        """`pid` runs in `cgroup` since `ticks`."""
+        """Adds the process `pid`, which has run in `cgroup` since `ticks`."""
         self.host.show_process(pid, cgroup=cgroup, started_ticks=ticks)
 
     def populate(self, cgroup: str, pids_there: Collection[int]) -> None:
@@ -179,7 +179,7 @@ class RegistryNode:
 
 
 class ConnectedChannel(Channel):
-    """A channel over a socket that somebody else connected."""
+    """A channel over a socket that is already connected."""
 
     def __init__(self, connected: socket.socket) -> None:
         super().__init__(path="/")
@@ -207,7 +207,7 @@ async def register(
     """Registers a container as its device-client does; `said` replaces fields of the request.
 
     Raises:
-        GRPCError: registry refused.
+        GRPCError: registry rejected the call.
     """
     words = {"pod_uid": str(container.pod_uid), "container_name": str(container.name)} | dict(said or {})
     answer = await VDeviceRegistryStub(channel).register_container_device(ContainerDeviceRequest(**words), timeout=timeout_s)

@@ -34,7 +34,7 @@ def adjustment(**fields: object) -> Response:
 
 
 def refusal(code: Status, message: str) -> Response:
-    """The answer that refuses a call."""
+    """Returns the response that rejects a call."""
     return Response(code=code.value, message=message)
 
 

@@ -23,7 +23,7 @@ class EagerSteps(Steps):
     """The steps that only eager claims have, beside those of `Steps`."""
 
     async def create_stranger(self, place: Place) -> None:
-        """Creates a container for which Prepare has made no partition. NRI reports it, so it is refused."""
+        """Creates a container for which Prepare has made no partition. NRI reports it, so it is rejected."""
         before = self._stage.stamps()
         with pytest.raises(PluginRefused, match="whose partition was created without NRI for") as refusal:
             await self._node.runtime.create(place.pod, self._spec(place))
@@ -32,7 +32,7 @@ class EagerSteps(Steps):
         self._stage.check_unchanged(before)
 
     async def prepare_shared(self, claim: Manifest, places: Sequence[Place]) -> None:
-        """Prepares a claim without NRI for containers that want the same request, or are in several pods: refused."""
+        """Prepares a claim without NRI for containers that share a request or are in several pods. It must be rejected."""
         before = self._stage.stamps()
         claims.reserve(claim, places, self._node.claims)
         with pytest.raises(
@@ -42,16 +42,16 @@ class EagerSteps(Steps):
         self._tally["prepare refused, shared"] += 1
         self._stage.check_unchanged(before)
 
-    async def register_by_uuid(self, one: Tracked) -> None:
+    async def register_by_uuid(self, tracked: Tracked) -> None:
         """Registers a container with the UUID that CDI gave it. NRI need not have reported the container."""
         pid = os.getpid()
-        self._node.runtime.run_process(one.container, pid)
-        after = tuple(sorted(one.container.pids))
-        uuids = [e.partition("=")[2] for e in one.container.config["process"]["env"] if e.startswith(_UUID_ENV)]
+        self._node.runtime.run_process(tracked.container, pid)
+        after = tuple(sorted(tracked.container.pids))
+        uuids = [e.partition("=")[2] for e in tracked.container.config["process"]["env"] if e.startswith(_UUID_ENV)]
         await self._node.register(register_uuid=uuids[-1])
-        self._tally["registered by UUID" + ("" if one.is_bound else ", and bound")] += 1
-        for predecessor in self._model.predecessors(one.place):
+        self._tally["registered by UUID" + ("" if tracked.is_bound else ", and bound")] += 1
+        for predecessor in self._model.predecessors(tracked.place):
             self._model.expect(predecessor, Status.ABSENT)
-        self._model.expect(one, Status.STARTED)
-        one.recorded = after
-        self._node.runtime.end_process(one.container, pid)
+        self._model.expect(tracked, Status.STARTED)
+        tracked.recorded = after
+        self._node.runtime.end_process(tracked.container, pid)

@@ -1,6 +1,6 @@
 """A node for thousands of steps: our services as processes that restart in milliseconds, and a runtime that executes nothing.
 
-Starts, kills and awaits the services, and makes the calls of kubelet and of a workload's client. Does not judge the answers.
+Starts, kills and awaits the services, and makes the calls of kubelet and of a workload's client. Does not validate the responses.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ class Service:
         return predecessor
 
     async def stands_by(self) -> bool:
-        """Whether the process is ready while another one is in charge."""
+        """Returns whether the process is ready while another one is active."""
         assert self.process is not None, f"{self.name} does not run"
         try:
             return await _is_ready(waiting_socket(self.debug_socket, self.process.pid))
@@ -210,8 +210,8 @@ class LightNode:
         """Registers as a workload's client does. The caller is this very process; the fake host shows it in a container.
 
         Raises:
-            GRPCError: registry refused.
-            ConnectionBroke: it went away, or is.
+            GRPCError: registry rejected the call.
+            ConnectionBroke: registry is unavailable, or disconnected.
         """
         await calls.register(self.layout.registry_socket, **words)
 
@@ -231,7 +231,7 @@ class LightNode:
         stack = make_stack(self.node, paths)
         stack.dra.environment |= HOTPLUG_ON | self.crash.variables([self.node.manager_dir, self.node.cdi_dir])
         stack.registry.program = ""  # as our user
-        daemons = [forked(one, native=self._native) for one in stack.daemons]
+        daemons = [forked(daemon, native=self._native) for daemon in stack.daemons]
         rows = (
             ("dra", "vgpu_dra.app:main", self.node.kubelet_dir / "plugins/manager.nvidia.com/dra.sock"),
             ("nri", "vgpu_testkit.statemachine.brisk_nri:main", stack.nri.debug_socket),
@@ -239,9 +239,13 @@ class LightNode:
         )
         dra, nri, registry = (
             Service(
-                name=name, start_order=one.start_order(entry), zygote=one.zygote, socket=socket, debug_socket=one.debug_socket
+                name=name,
+                start_order=daemon.start_order(entry),
+                zygote=daemon.zygote,
+                socket=socket,
+                debug_socket=daemon.debug_socket,
             )
-            for (name, entry, socket), one in zip(rows, daemons, strict=True)
+            for (name, entry, socket), daemon in zip(rows, daemons, strict=True)
         )
         return dra, nri, registry
 

@@ -1,6 +1,6 @@
 """A container runtime that executes nothing: it only shows the processes of its containers in a fake host's folders.
 
-CDI edits, NRI calls, their order and the effect of a refusal are those of the stand-in runtime. Because nothing is executed, a
+CDI edits, NRI calls, their order and the effect of a rejection are those of the stand-in runtime. Because nothing is executed, a
 test can make thousands of containers.
 """
 
@@ -86,7 +86,7 @@ class LightRuntime:
     """The runtime with its NRI socket, while its context is entered."""
 
     def __init__(self, root: Path, *, cdi_dir: Path, nri_socket: Path, host: FakeHost) -> None:
-        """`root` is for the few files that kubelet and the runtime give to containers."""
+        """Creates the runtime. `root` is for the few files that kubelet and the runtime give to containers."""
         self._cdi = cdi_apply.CdiCache(cdi_dir)
         self._socket = nri_socket
         self._host = host
@@ -121,8 +121,8 @@ class LightRuntime:
         """Makes a container that does not run yet.
 
         Raises:
-            RefusedConfig: a CDI device is not to be had; no plugin was asked.
-            PluginRefused: a plugin refused; nothing is left of the container.
+            RefusedConfig: a CDI device is unavailable; no plugin was asked.
+            PluginRefused: a plugin rejected it; nothing is left of the container.
         """
         config = documents.new_config(pod, cri_config.container_config(self._kubelet, pod.spec, spec), self._sandbox)
         if spec.cdi_devices:
@@ -143,7 +143,7 @@ class LightRuntime:
 
         Raises:
             MountMissing: a mount's source does not exist; no plugin was asked.
-            PluginRefused: a plugin refused the start. In both cases the container has ended.
+            PluginRefused: a plugin rejected the start. In both cases the container has ended.
         """
         if missing := _missing_sources(container.config):
             container.state = ContainerState.EXITED
@@ -164,7 +164,7 @@ class LightRuntime:
         return self._next_pid
 
     def run_process(self, container: LightContainer, pid: int) -> None:
-        """`pid` is a process of the container, as the host shows it."""
+        """Adds a process to the container. `pid` is its PID on the host."""
         container.pids.append(pid)
         # With a slash behind its destination, a mount lies over the one without.
         seen = sorted(
@@ -188,7 +188,7 @@ class LightRuntime:
         await self._tell_stop(container)
 
     def vanish(self, container: LightContainer) -> None:
-        """All processes of the container are gone and nobody was told: the machine went down."""
+        """Removes all processes of the container without a notification, as when the machine goes down."""
         for pid in container.pids:
             self._host.remove_process(pid)
         container.pids.clear()

@@ -153,18 +153,18 @@ class Model:
         self.preparations: Counter[str] = Counter()
         self.made: dict[str, Mapping[str, Place]] = {}
 
-    def expect(self, one: Tracked, *statuses: Status) -> None:
+    def expect(self, tracked: Tracked, *statuses: Status) -> None:
         """After this step the container must have one of these statuses."""
-        one.may = frozenset(statuses)
+        tracked.may = frozenset(statuses)
 
-    def allow(self, one: Tracked, *statuses: Status) -> None:
+    def allow(self, tracked: Tracked, *statuses: Status) -> None:
         """After this step the container may have these statuses, too."""
-        one.may |= set(statuses)
+        tracked.may |= set(statuses)
 
     def partition_of(self, place: Place) -> str:
         """The name of the place's partition under the current preparation of its claim."""
         made = self.made.get(place.claim.uid, {})
-        return next((name for name, one in made.items() if one == place), place.partition)
+        return next((name for name, made_for in made.items() if made_for == place), place.partition)
 
     def is_made_for(self, place: Place) -> bool:
         """Whether a partition was made at Prepare for the place."""
@@ -174,33 +174,41 @@ class Model:
         """Whether the claim was prepared without NRI, but not for this place."""
         return place.claim.uid in self.made and not self.is_made_for(place)
 
-    def may_be_adopted(self, one: Tracked) -> bool:
+    def may_be_adopted(self, tracked: Tracked) -> bool:
         """Whether a container that was never reported can be bound to a partition that was made at Prepare."""
-        is_current = one.preparation == self.preparations[one.place.claim.uid]
-        return one.container.is_alive and is_current and self.is_made_for(one.place)
+        is_current = tracked.preparation == self.preparations[tracked.place.claim.uid]
+        return tracked.container.is_alive and is_current and self.is_made_for(tracked.place)
 
     def running(self, claim: Manifest) -> list[Tracked]:
         """The containers that an Unprepare waits for. Without NRI these are all that run in the claim's pods."""
         pods = {place.pod.spec.uid for place in self.made.get(claim.uid, {}).values()}
-        known = [one for one in self.of_claim(claim) if one.status is not Status.ABSENT]
-        return [one for one in self.tracked if one.container.pids and (one in known or one.place.pod.spec.uid in pods)]
+        known = [tracked for tracked in self.of_claim(claim) if tracked.status is not Status.ABSENT]
+        return [
+            tracked
+            for tracked in self.tracked
+            if tracked.container.pids and (tracked in known or tracked.place.pod.spec.uid in pods)
+        ]
 
     def of_claim(self, claim: Manifest) -> list[Tracked]:
-        return [one for one in self.tracked if one.place.claim.uid == claim.uid]
+        return [tracked for tracked in self.tracked if tracked.place.claim.uid == claim.uid]
 
     def predecessors(self, place: Place) -> list[Tracked]:
         """Earlier attempts that still have the place's partition."""
-        return [one for one in self.tracked if one.place == place and one.status is not Status.ABSENT]
+        return [tracked for tracked in self.tracked if tracked.place == place and tracked.status is not Status.ABSENT]
 
     def rivals(self, place: Place) -> list[Tracked]:
         """Containers of other places that have a partition over one of the requests."""
-        return [one for one in self.tracked if one.place != place and one.place.shares_with(place) and one.is_bound]
+        return [
+            tracked
+            for tracked in self.tracked
+            if tracked.place != place and tracked.place.shares_with(place) and tracked.is_bound
+        ]
 
     def begin_step(self) -> None:
         """Expects every container to keep its status, until `expect` or `allow` says otherwise."""
         self.last_specs.update(self.specs)
-        for one in self.tracked:
-            one.may = frozenset({one.status})
+        for tracked in self.tracked:
+            tracked.may = frozenset({tracked.status})
 
     def check(self, disk: Disk, tree: Layout, *, is_recovered: bool) -> None:
         """Compares the disk with the model, and notes the statuses found. `is_recovered` says that dra-plugin has cleaned up.
@@ -223,22 +231,22 @@ class Model:
     def _check_statuses(self, disk: Disk, tree: Layout) -> None:
         found = {str(h.binding.runtime_id): h for h in disk.held}
         assert len(found) == len(disk.held), "a container has two partitions"
-        known = {one.container.id: one for one in self.tracked}
+        known = {tracked.container.id: tracked for tracked in self.tracked}
         assert set(found) <= set(known), f"partitions of containers that are not there: {set(found) - set(known)}"
-        for runtime_id, one in known.items():
+        for runtime_id, tracked in known.items():
             held = found.get(runtime_id)
             status = Status.ABSENT if held is None else held.status
-            assert status in one.may, f"{one} is {status.value}, should be {sorted(s.value for s in one.may)}"
-            one.status = status
+            assert status in tracked.may, f"{tracked} is {status.value}, should be {sorted(s.value for s in tracked.may)}"
+            tracked.status = status
             if held is not None:
-                one.session = held.binding.session
-                wanted = (one.place.claim.uid, self.partition_of(one.place))
-                assert (held.claim_uid, held.partition) == wanted, f"{one} has {held}"
-                _check_partition(one, held, tree)
+                tracked.session = held.binding.session
+                wanted = (tracked.place.claim.uid, self.partition_of(tracked.place))
+                assert (held.claim_uid, held.partition) == wanted, f"{tracked} has {held}"
+                _check_partition(tracked, held, tree)
 
     def _check_vacant(self, disk: Disk, tree: Layout) -> None:
-        """Checks the partitions that nobody holds: each was made at Prepare, and has its limits and no PID list."""
-        made = {(uid, name): place for uid, those in self.made.items() for name, place in those.items()}
+        """Checks the partitions without a holder: each was created at Prepare, and has its limits and no PID list."""
+        made = {(uid, name): place for uid, places in self.made.items() for name, place in places.items()}
         strange = [place for place in disk.unheld if place not in made]
         assert not strange, f"partitions without a binding: {strange}"
         there = {*disk.unheld, *((h.claim_uid, h.partition) for h in disk.held)}
@@ -268,14 +276,14 @@ def cdi_ids_by_request(spec: bytes) -> dict[str, str]:
     return {request: f"k8s.manager.nvidia.com/claim={name}" for request, name in rows if request is not None}
 
 
-def _check_partition(one: Tracked, held: Held, tree: Layout) -> None:
-    binding, place = held.binding, one.place
+def _check_partition(tracked: Tracked, held: Held, tree: Layout) -> None:
+    binding, place = held.binding, tracked.place
     folder = Path(tree.claims) / held.claim_uid / held.partition / layout.CONFIG
     limits = vgpu_config.decode_limits((folder / layout.LIMITS).read_bytes())  # `sizes` checks the slots
     assert (limits.pod_uid, limits.container_name) == (place.pod.spec.uid, place.name)
     assert len(binding.grants) == len(place.requests)
     if held.status is Status.STARTED:
-        _check_pids(one, folder / layout.PIDS)
+        _check_pids(tracked, folder / layout.PIDS)
 
 
 def _check_limits(place: Place, folder: Path) -> None:
@@ -285,12 +293,14 @@ def _check_limits(place: Place, folder: Path) -> None:
     assert (limits.pod_uid, limits.container_name) == (place.pod.spec.uid, place.name)
 
 
-def _check_pids(one: Tracked, file: Path) -> None:
+def _check_pids(tracked: Tracked, file: Path) -> None:
     """Checks the PID list. registry may have read the cgroup again between two steps; then the list is that of the cgroup."""
-    assert file.exists(), f"{one} is started and has no PID list"
+    assert file.exists(), f"{tracked} is started and has no PID list"
     listed = pids.decode_pids(file.read_bytes())
-    assert listed, f"{one} is started and has an empty PID list"
-    if one.container.pids:
-        assert one.container.pids[0] in listed, f"{one} lists {listed}, its first process is {one.container.pids[0]}"
-        assert listed in (one.recorded, tuple(sorted(one.container.pids))), f"{one} lists {listed}, not {one.recorded}"
-    one.recorded = listed
+    assert listed, f"{tracked} is started and has an empty PID list"
+    if tracked.container.pids:
+        assert tracked.container.pids[0] in listed, f"{tracked} lists {listed}, its first process is {tracked.container.pids[0]}"
+        assert listed in (tracked.recorded, tuple(sorted(tracked.container.pids))), (
+            f"{tracked} lists {listed}, not {tracked.recorded}"
+        )
+    tracked.recorded = listed

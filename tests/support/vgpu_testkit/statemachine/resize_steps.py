@@ -21,10 +21,10 @@ class ResizeSteps(EagerSteps):
     """All steps. Those of extensions need a dra-plugin that runs when they begin."""
 
     async def create(self, place: Place) -> Tracked | None:
-        one = await super().create(place)
-        if one is not None and one.is_adjusted:
+        tracked = await super().create(place)
+        if tracked is not None and tracked.is_adjusted:
             self._tally.update(f"{_verb(added)} inherited" for added in self._stage.sizes.active(place))
-        return one
+        return tracked
 
     def allocate(self, target: Place, gpu: int, size: tuple[int, int]) -> Extension:
         """A new extension. The scheduler does not check for room, as after a forced deletion."""
@@ -35,46 +35,54 @@ class ResizeSteps(EagerSteps):
         known.append(Extension(claim=claim, target=target, gpu=gpu, gib=gib, cores=cores))
         return known[-1]
 
-    async def extend(self, one: Extension) -> None:
+    async def extend(self, extension: Extension) -> None:
         """Prepares an extension, for the first time or again."""
-        expected = None if one.state is not None else self._rejection(one)
-        after = None if expected else one.state if one.state is ExtensionState.ORPHANED else ExtensionState.ACTIVE
-        outcome = f"rejected, {expected}" if expected else "done" if one.state is None else f"repeated, {one.state.name.lower()}"
-        before, one.may = self._stage.stamps(), (after,)
-        if await self._is_answered(self._node.prepare(one.claim), expected):
-            one.state, one.may = after, ()
-            self._tally[f"{_verb(one)} {outcome}"] += 1
+        expected = None if extension.state is not None else self._rejection(extension)
+        after = None if expected else extension.state if extension.state is ExtensionState.ORPHANED else ExtensionState.ACTIVE
+        outcome = (
+            f"rejected, {expected}"
+            if expected
+            else "done"
+            if extension.state is None
+            else f"repeated, {extension.state.name.lower()}"
+        )
+        before, extension.may = self._stage.stamps(), (after,)
+        if await self._is_answered(self._node.prepare(extension.claim), expected):
+            extension.state, extension.may = after, ()
+            self._tally[f"{_verb(extension)} {outcome}"] += 1
             if expected:
                 self._stage.check_unchanged(before)
 
-    async def release(self, one: Extension, *, excess_mib: int = 0) -> None:
+    async def release(self, extension: Extension, *, excess_mib: int = 0) -> None:
         """Unprepares an extension while its target uses all of its lowered limit, and `excess_mib` more."""
-        gib, _ = self._stage.sizes.limits_of(one.target, without=one).get(one.gpu, (0, 0))
+        gib, _ = self._stage.sizes.limits_of(extension.target, without=extension).get(extension.gpu, (0, 0))
         used_mib = int(gib * 1024) + excess_mib
-        processes = [{"pid": pid, "used_mib": used_mib, "sm_percent": 0} for pid in self.users_of(one) if used_mib]
-        self._node.node.update_nvml(lambda state: state["gpus"][one.gpu].update(processes=processes))
+        processes = [{"pid": pid, "used_mib": used_mib, "sm_percent": 0} for pid in self.users_of(extension) if used_mib]
+        self._node.node.update_nvml(lambda state: state["gpus"][extension.gpu].update(processes=processes))
         is_pending = bool(processes and excess_mib)
         after = ExtensionState.RELEASING if is_pending else None
-        one.may = (ExtensionState.RELEASING, after)
-        if await self._is_answered(self._node.unprepare(one.claim), "stays allocated" if is_pending else None):
-            one.state, one.may = after, ()
-            self._tally[f"{'detach' if one.is_attach else 'shrink'} {'pending' if is_pending else 'done'}"] += 1
+        extension.may = (ExtensionState.RELEASING, after)
+        if await self._is_answered(self._node.unprepare(extension.claim), "stays allocated" if is_pending else None):
+            extension.state, extension.may = after, ()
+            self._tally[f"{'detach' if extension.is_attach else 'shrink'} {'pending' if is_pending else 'done'}"] += 1
 
-    def users_of(self, one: Extension) -> list[int]:
+    def users_of(self, extension: Extension) -> list[int]:
         """The first process of the target, if it runs and can open the GPU."""
-        can_open = one.state is ExtensionState.ACTIVE or (one.state is ExtensionState.RELEASING and not one.is_attach)
-        started = [t for t in self._model.predecessors(one.target) if can_open and t.status is Status.STARTED]
+        can_open = extension.state is ExtensionState.ACTIVE or (
+            extension.state is ExtensionState.RELEASING and not extension.is_attach
+        )
+        started = [t for t in self._model.predecessors(extension.target) if can_open and t.status is Status.STARTED]
         return [pid for target in started for pid in target.container.pids[:1]]
 
-    def _rejection(self, one: Extension) -> str | None:
+    def _rejection(self, extension: Extension) -> str | None:
         """A phrase of the error that the first Prepare must return."""
-        if self._model.is_made_for(one.target):
+        if self._model.is_made_for(extension.target):
             return "eager"
-        if one.is_attach and self._stage.is_without_nri:
+        if extension.is_attach and self._stage.is_without_nri:
             return "hotplug is disabled"
-        if one.is_attach and HOTPLUG not in one.target.claim.shares:
+        if extension.is_attach and HOTPLUG not in extension.target.claim.shares:
             return "not opted in"
-        return None if self._stage.sizes.has_room_for(one) else "capacity"
+        return None if self._stage.sizes.has_room_for(extension) else "capacity"
 
     async def _is_answered(self, call: Coroutine[Any, Any, object], expected: str | None) -> bool:
         """Whether dra-plugin responded: with an error that has the `expected` phrase, or without one for None."""
@@ -91,5 +99,5 @@ class ResizeSteps(EagerSteps):
         return True
 
 
-def _verb(one: Extension) -> str:
-    return "attach" if one.is_attach else "resize"
+def _verb(extension: Extension) -> str:
+    return "attach" if extension.is_attach else "resize"

@@ -54,31 +54,33 @@ class SizeModel:
 
     @property
     def prepared(self) -> list[Extension]:
-        return [one for one in self.extensions if one.state is not None]
+        return [extension for extension in self.extensions if extension.state is not None]
 
     def active(self, place: Place) -> list[Extension]:
-        return [one for one in self.extensions if one.target == place and one.state is ExtensionState.ACTIVE]
+        return [
+            extension for extension in self.extensions if extension.target == place and extension.state is ExtensionState.ACTIVE
+        ]
 
     def of_claim(self, claim: Manifest) -> list[Extension]:
-        return [one for one in self.prepared if one.target.claim.uid == claim.uid]
+        return [extension for extension in self.prepared if extension.target.claim.uid == claim.uid]
 
     def limits_of(self, place: Place, *, without: Extension | None = None) -> Sizes:
-        return _limits(place, (one for one in self.active(place) if one is not without))
+        return _limits(place, (extension for extension in self.active(place) if extension is not without))
 
     def has_room_for(self, new: Extension) -> bool:
         """Whether it fits beside the prepared claims. An extension occupies its share in every state."""
         known = zip(self._model.claims, claims.CLAIMS, strict=False)  # the hotplug claim comes last, and occupies nothing
         own = [share for claim, shares in known if claim.uid in self._model.specs for share in shares.values()]
-        return _fits([*own, *(one.share for one in (*self.prepared, new))])
+        return _fits([*own, *(extension.share for extension in (*self.prepared, new))])
 
     def check_records(self, disk: Disk) -> Disk:
         """Compares the extensions' records with the model, and notes their states. Returns the disk without them."""
-        for one in self.extensions:
-            record = disk.records.get(one.claim.uid)
+        for extension in self.extensions:
+            record = disk.records.get(extension.claim.uid)
             state = record.extension.state if record and record.extension else None
-            assert state in (one.state, *one.may), f"{one} is {state}"
-            one.state, one.may = state, ()
-        uids = tuple(one.claim.uid for one in self.prepared)
+            assert state in (extension.state, *extension.may), f"{extension} is {state}"
+            extension.state, extension.may = state, ()
+        uids = tuple(extension.claim.uid for extension in self.prepared)
         records = {uid: record for uid, record in disk.records.items() if uid not in uids}
         specs = {uid: spec for uid, spec in disk.specs.items() if uid not in uids}
         assert len(disk.specs) - len(specs) == len(uids), "an extension has no CDI file"
@@ -86,46 +88,52 @@ class SizeModel:
 
     def unfinished(self) -> list[str]:
         """What dra-plugin has yet to repair after a crash."""
-        limits = [str(one) for one in self._bound() if not self._map(one).is_complete(self.limits_of(one.place))]
-        return limits + [str(one) for one in self.prepared if self._has_marker(one) != (one.state is ExtensionState.ACTIVE)]
+        limits = [str(tracked) for tracked in self._bound() if not self._map(tracked).is_complete(self.limits_of(tracked.place))]
+        return limits + [
+            str(extension)
+            for extension in self.prepared
+            if self._has_marker(extension) != (extension.state is ExtensionState.ACTIVE)
+        ]
 
     def check_limits(self) -> None:
         """Checks the invariants of a node at rest."""
-        for one in self._bound():
-            self._map(one).check(self.limits_of(one.place))
+        for tracked in self._bound():
+            self._map(tracked).check(self.limits_of(tracked.place))
         assert not self.unfinished(), f"wrong companion markers: {self.unfinished()}"
         self._check_sum(self._bound())
 
     def check_interrupted(self) -> None:
         """Checks the running containers at the instant at which dra-plugin died."""
-        running = [one for one in self._bound() if one.container.pids]
-        for one in running:
-            changing = {e for e in self.extensions if e.target == one.place and e.may}
-            active = set(self.active(one.place))
-            allowed = _limits(one.place, active - changing), _limits(one.place, active | changing)
-            assert self._map(one).enforced() in allowed, f"{one} has {self._map(one).enforced()}, not one of {allowed}"
+        running = [tracked for tracked in self._bound() if tracked.container.pids]
+        for tracked in running:
+            changing = {e for e in self.extensions if e.target == tracked.place and e.may}
+            active = set(self.active(tracked.place))
+            allowed = _limits(tracked.place, active - changing), _limits(tracked.place, active | changing)
+            assert self._map(tracked).enforced() in allowed, (
+                f"{tracked} has {self._map(tracked).enforced()}, not one of {allowed}"
+            )
         self._check_sum(running)
 
     def _check_sum(self, containers: Iterable[Tracked]) -> None:
-        shares = [(gpu, *size) for one in containers for gpu, size in self._map(one).enforced().items()]
+        shares = [(gpu, *size) for tracked in containers for gpu, size in self._map(tracked).enforced().items()]
         assert _fits(shares), f"the limits add up to more than a GPU has: {shares}"
 
     def _bound(self) -> list[Tracked]:
         """The containers that hold a partition, and have it mounted."""
-        return [one for one in self._model.tracked if one.is_bound and one.is_adjusted]
+        return [tracked for tracked in self._model.tracked if tracked.is_bound and tracked.is_adjusted]
 
-    def _map(self, one: Tracked) -> MappedLimits:
-        if one not in self._mapped:
-            self._mapped[one] = MappedLimits(self._tree / one.place.claim.uid / self._model.partition_of(one.place))
-        return self._mapped[one]
+    def _map(self, tracked: Tracked) -> MappedLimits:
+        if tracked not in self._mapped:
+            self._mapped[tracked] = MappedLimits(self._tree / tracked.place.claim.uid / self._model.partition_of(tracked.place))
+        return self._mapped[tracked]
 
-    def _has_marker(self, one: Extension) -> bool:
-        return (self._tree / one.claim.uid / "companion/active").exists()
+    def _has_marker(self, extension: Extension) -> bool:
+        return (self._tree / extension.claim.uid / "companion/active").exists()
 
 
 def _limits(place: Place, extensions: Iterable[Extension]) -> Sizes:
     own = [(gpu, part.memory_bytes / GIB, part.cores_percent) for gpu, part in place.limits.items()]
-    return _summed([*own, *(one.share for one in extensions)])
+    return _summed([*own, *(extension.share for extension in extensions)])
 
 
 def _fits(shares: Iterable[_Share]) -> bool:

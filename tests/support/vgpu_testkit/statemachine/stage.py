@@ -67,7 +67,7 @@ class Stage:
         return trees.stamps(Path(self.node.layout.claims), self.node.node.cdi_dir)
 
     def check_unchanged(self, before: dict[str, trees.Stamp]) -> None:
-        """Checks that a refused call has changed nothing. A step that kills a service is exempt: its next start may clean up."""
+        """Checks that a rejected call has changed nothing. A step that kills a service is exempt: its next start may clean up."""
         if self.victim is None:
             after = self.stamps()
             changed = {path for path in before.keys() | after.keys() if before.get(path) != after.get(path)}
@@ -94,15 +94,15 @@ class Stage:
         self.model.made.pop(claim.uid, None)
         for added in self.sizes.of_claim(claim):
             added.state = ExtensionState.ORPHANED
-        for one in self.model.of_claim(claim):
-            self.model.expect(one, Status.ABSENT)
+        for tracked in self.model.of_claim(claim):
+            self.model.expect(tracked, Status.ABSENT)
 
-    def note_told(self, one: Tracked, target: Status) -> None:
+    def note_told(self, tracked: Tracked, target: Status) -> None:
         """Notes that the runtime has reported a container's end, if nri-plugin was there to hear it."""
         if self.victim is self.node.nri:
-            self.model.allow(one, _after(one.status, target))
+            self.model.allow(tracked, _after(tracked.status, target))
         elif self.node.nri.is_up:
-            one.owed = target  # delivered at once, or when dra-plugin is back
+            tracked.owed = target  # delivered at once, or when dra-plugin is back
 
     async def during(self, step: Coroutine[Any, Any, Any], victim: Service, moment: int) -> None:
         """Does a step while `victim` is killed and started again.
@@ -134,8 +134,8 @@ class Stage:
         self._is_settled = False
         victim.kill()
         if victim is self.node.nri:
-            for one in self.model.tracked:
-                one.owed = None  # what it had not delivered is lost with it
+            for tracked in self.model.tracked:
+                tracked.owed = None  # what it had not delivered is lost with it
 
     def start(self, service: Service) -> None:
         if service is self.node.dra:
@@ -146,7 +146,7 @@ class Stage:
         service.start()
 
     async def drop_session(self) -> None:
-        """The runtime closes its connection to nri-plugin, and listens anew."""
+        """Makes the runtime close its connection to nri-plugin, and listen again."""
         self._is_settled = False
         await self.node.runtime.restart()
 
@@ -156,11 +156,11 @@ class Stage:
         self.start(service)
 
     async def go_down(self, service: Service) -> None:
-        """The service is killed at rest, and is away."""
+        """Kills the idle service, and leaves it down."""
         self.kill(service)
 
     async def come_back(self, service: Service) -> None:
-        """A service that is away starts again."""
+        """Restarts a service that is down."""
         self.start(service)
 
     async def switch_mode(self) -> None:
@@ -195,8 +195,8 @@ class Stage:
             spec.unlink()
         self.node.host.boot(str(uuid.uuid4()))
         self.stale = set(self.model.specs)
-        for one in self.model.tracked:
-            self.model.expect(one, Status.ABSENT)
+        for tracked in self.model.tracked:
+            self.model.expect(tracked, Status.ABSENT)
         for service in self.node.services:
             self.start(service)
 
@@ -240,33 +240,33 @@ class Stage:
         """Notes the ends of containers that dra-plugin has heard of by now. A new list of the runtime came before them."""
         session = self._session if self._is_settled else (await self.node.dra.debug("state"))["nri_session"]
         is_compared, self._session = session != self._session, session
-        for one in self.model.tracked:
-            compared = self._compared(one, session) if is_compared else dict(zip(Status, Status, strict=True))
-            heard = {status: status if one.owed is None else _after(status, one.owed) for status in Status}
-            may = {heard[compared[status]] for status in one.may}
+        for tracked in self.model.tracked:
+            compared = self._compared(tracked, session) if is_compared else dict(zip(Status, Status, strict=True))
+            heard = {status: status if tracked.owed is None else _after(status, tracked.owed) for status in Status}
+            may = {heard[compared[status]] for status in tracked.may}
             if self.victim is self.node.dra:
-                may |= {compared[heard[status]] for status in one.may}  # the one that died may have been told before
-            if self.victim is self.node.nri and not one.container.is_present and one.status is not Status.ABSENT:
+                may |= {compared[heard[status]] for status in tracked.may}  # the one that died may have been told before
+            if self.victim is self.node.nri and not tracked.container.is_present and tracked.status is not Status.ABSENT:
                 may.add(Status.STOPPED)  # what the one that died said last may come after the next one's list
-            self.model.expect(one, *may)
-            if one.owed is not None:
+            self.model.expect(tracked, *may)
+            if tracked.owed is not None:
                 # The one that died may have heard, and has forgotten it.
-                one.owed, one.released_by = None, None if self.victim is self.node.dra else self.incarnation
+                tracked.owed, tracked.released_by = None, None if self.victim is self.node.dra else self.incarnation
 
-    def _compared(self, one: Tracked, session: int) -> dict[Status, Status]:
+    def _compared(self, tracked: Tracked, session: int) -> dict[Status, Status]:
         """What becomes of a container's binding when the runtime's list is compared with it.
 
-        What an earlier session left of the dead goes, but for what counts as live for two minutes; a start that nobody told is
-        recorded, and so is a container that nobody told of, where its partition was there before it.
+        What an earlier session left of the dead goes, but for what counts as live for two minutes; an unreported start is
+        recorded, and so is an unreported container, where its partition was there before it.
         """
         same = dict(zip(Status, Status, strict=True))
-        is_adopted = self.model.may_be_adopted(one)
-        if one.container.is_alive:
-            bound = Status.STARTED if one.container.pids else Status.UNSTARTED
+        is_adopted = self.model.may_be_adopted(tracked)
+        if tracked.container.is_alive:
+            bound = Status.STARTED if tracked.container.pids else Status.UNSTARTED
             return same | {Status.UNSTARTED: bound} | ({Status.ABSENT: bound} if is_adopted else {})
-        if any(self.model.may_be_adopted(other) for other in self.model.tracked if other.place == one.place):
+        if any(self.model.may_be_adopted(other) for other in self.model.tracked if other.place == tracked.place):
             return dict.fromkeys(Status, Status.ABSENT)
-        return same | ({Status.STARTED: Status.ABSENT, Status.STOPPED: Status.ABSENT} if one.session < session else {})
+        return same | ({Status.STARTED: Status.ABSENT, Status.STOPPED: Status.ABSENT} if tracked.session < session else {})
 
     def _resolve(self, claim: Manifest, disk: Disk) -> None:
         """Notes the outcome of a Prepare or Unprepare that was cut off, by the claim's record."""

@@ -86,7 +86,7 @@ class Steps:
             self._stage.note_unprepared(claim)
 
     async def create(self, place: Place) -> Tracked | None:
-        """Creates the next container of the place; None where it was refused."""
+        """Creates the next container of the place. Returns None if it was rejected."""
         spec = self._spec(place)
         rivals = self._model.rivals(place)
         before = self._stage.stamps()
@@ -102,101 +102,101 @@ class Steps:
                 self._allow_replaced(place, rivals)
             return None
         self._model.attempts[place.partition] += 1
-        one = Tracked(place=place, container=container, preparation=self._model.preparations[place.claim.uid])
-        self._note_created(one, rivals=rivals)
-        return one
+        tracked = Tracked(place=place, container=container, preparation=self._model.preparations[place.claim.uid])
+        self._note_created(tracked, rivals=rivals)
+        return tracked
 
-    async def start(self, one: Tracked) -> None:
+    async def start(self, tracked: Tracked) -> None:
         try:
-            await self._node.runtime.start(one.container)
+            await self._node.runtime.start(tracked.container)
         except MountMissing:
             self._tally["start without mounts"] += 1
             # With the poison, or with a partition that went with its claim, nothing ever runs.
-            assert not one.is_adjusted or one.status is Status.ABSENT, "an adjusted container cannot start"
+            assert not tracked.is_adjusted or tracked.status is Status.ABSENT, "an adjusted container cannot start"
             return
         except PluginRefused as exc:
-            is_of_before = one.preparation != self._model.preparations[one.place.claim.uid]
+            is_of_before = tracked.preparation != self._model.preparations[tracked.place.claim.uid]
             _require(is_of_before or self._stage.may_fail(self._node.dra), f"the start was refused: {exc}")
             self._tally["start refused"] += 1
-            self._stage.note_told(one, Status.STOPPED)
+            self._stage.note_told(tracked, Status.STOPPED)
             return
         self._tally["started"] += 1
-        assert one.is_adjusted, "a container that nri-plugin did not adjust has started"
-        one.recorded = tuple(one.container.pids)
+        assert tracked.is_adjusted, "a container that nri-plugin did not adjust has started"
+        tracked.recorded = tuple(tracked.container.pids)
         if self._stage.victim is self._node.nri:
-            self._model.allow(one, Status.STARTED)
+            self._model.allow(tracked, Status.STARTED)
         elif self._node.nri.is_up:
             assert self._node.dra.is_up, "a start that could not be recorded went on"
-            self._model.expect(one, Status.STARTED)
+            self._model.expect(tracked, Status.STARTED)
 
-    async def lose_processes(self, one: Tracked) -> None:
+    async def lose_processes(self, tracked: Tracked) -> None:
         """Ends the container's processes, unnoticed by the runtime."""
         self._tally["processes lost"] += 1
-        self._node.runtime.vanish(one.container)
-        one.container.state = ContainerState.RUNNING
+        self._node.runtime.vanish(tracked.container)
+        tracked.container.state = ContainerState.RUNNING
 
-    async def end(self, one: Tracked) -> None:
-        await self._node.runtime.end(one.container)
-        self._stage.note_told(one, Status.STOPPED)
+    async def end(self, tracked: Tracked) -> None:
+        await self._node.runtime.end(tracked.container)
+        self._stage.note_told(tracked, Status.STOPPED)
 
-    async def remove(self, one: Tracked) -> None:
-        await self._node.runtime.remove(one.container)
-        self._stage.note_told(one, Status.ABSENT)
+    async def remove(self, tracked: Tracked) -> None:
+        await self._node.runtime.remove(tracked.container)
+        self._stage.note_told(tracked, Status.ABSENT)
 
-    async def register(self, one: Tracked) -> None:
+    async def register(self, tracked: Tracked) -> None:
         """A second process of the container registers, and ends."""
         pid = os.getpid()
-        self._node.runtime.run_process(one.container, pid)
-        after = tuple(sorted(one.container.pids))
+        self._node.runtime.run_process(tracked.container, pid)
+        after = tuple(sorted(tracked.container.pids))
         try:
-            await self._node.register(pod_uid=one.place.pod.spec.uid, container=one.place.name)
+            await self._node.register(pod_uid=tracked.place.pod.spec.uid, container=tracked.place.name)
         except (ConnectionBroke, GRPCError) as exc:
             _require(self._stage.may_fail(self._node.registry), f"the registration failed: {exc}")
-            after = self._listed(one)
+            after = self._listed(tracked)
         else:
             self._tally["registered"] += 1
-        one.recorded = after
-        self._node.runtime.end_process(one.container, pid)
+        tracked.recorded = after
+        self._node.runtime.end_process(tracked.container, pid)
 
-    async def register_as_another(self, one: Tracked) -> None:
+    async def register_as_another(self, tracked: Tracked) -> None:
         """A process of one container says that it is of another pod, then of another container."""
         pid = os.getpid()
-        self._node.runtime.run_process(one.container, pid)
+        self._node.runtime.run_process(tracked.container, pid)
         before = self._stage.stamps()
-        for pod_uid, container in ((str(uuid.uuid4()), one.place.name), (one.place.pod.spec.uid, "stranger")):
+        for pod_uid, container in ((str(uuid.uuid4()), tracked.place.name), (tracked.place.pod.spec.uid, "stranger")):
             refusal = await _refusal(self._node.register(pod_uid=pod_uid, container=container))
             assert refusal.status is Code.PERMISSION_DENIED, refusal
         self._stage.check_unchanged(before)
-        self._node.runtime.end_process(one.container, pid)
+        self._node.runtime.end_process(tracked.container, pid)
 
-    async def record_pids(self, one: Tracked) -> None:
+    async def record_pids(self, tracked: Tracked) -> None:
         """Reports the PIDs of a container, as registry does when it finds another process in the cgroup."""
         pid = self._node.runtime.new_pid()
-        self._node.runtime.run_process(one.container, pid)
-        one.recorded = tuple(sorted(one.container.pids))
-        assert await self._record(one, one.recorded), "a new list was said to be no change"
-        self._node.runtime.end_process(one.container, pid)
+        self._node.runtime.run_process(tracked.container, pid)
+        tracked.recorded = tuple(sorted(tracked.container.pids))
+        assert await self._record(tracked, tracked.recorded), "a new list was said to be no change"
+        self._node.runtime.end_process(tracked.container, pid)
 
-    async def record_pids_late(self, one: Tracked) -> None:
+    async def record_pids_late(self, tracked: Tracked) -> None:
         """registry has found processes of a container that does not hold its partition any more."""
         before = self._stage.stamps()
-        refusal = await _refusal(self._record(one, (4711,)))
+        refusal = await _refusal(self._record(tracked, (4711,)))
         assert refusal.status is Code.ABORTED, refusal
         self._stage.check_unchanged(before)
 
-    async def ensure_late(self, one: Tracked) -> None:
+    async def ensure_late(self, tracked: Tracked) -> None:
         """EnsurePartition of a released container comes to dra-plugin after its release."""
         before = self._stage.stamps()
         self._tally["late ensure refused"] += 1
-        refusal = await _refusal(self._node.calls.ensure(_shown(one.container), session=self._stage.session))
+        refusal = await _refusal(self._node.calls.ensure(_shown(tracked.container), session=self._stage.session))
         assert refusal.status is Code.ABORTED, refusal
         self._stage.check_unchanged(before)
 
-    def may_ensure_late(self, one: Tracked) -> bool:
+    def may_ensure_late(self, tracked: Tracked) -> bool:
         """Whether the dra-plugin that heard of the release still runs, and the claim is prepared as it was then."""
-        uid = one.place.claim.uid
-        is_as_it_was = uid in self._model.specs and one.preparation == self._model.preparations[uid]
-        return self._node.dra.is_up and one.released_by == self._stage.incarnation and is_as_it_was
+        uid = tracked.place.claim.uid
+        is_as_it_was = uid in self._model.specs and tracked.preparation == self._model.preparations[uid]
+        return self._node.dra.is_up and tracked.released_by == self._stage.incarnation and is_as_it_was
 
     def _check_create_refusal(self, exc: PluginRefused, *, rivals: list[Tracked], before: dict[str, Stamp]) -> None:
         if self._stage.victim is self._node.dra:
@@ -204,49 +204,49 @@ class Steps:
         self._tally["create refused, held" if self._node.dra.is_up else "create refused, dra-plugin away"] += 1
         assert self._node.nri.is_up or self._stage.victim is self._node.nri
         if self._node.dra.is_up:
-            assert any(one.is_holder for one in rivals), f"refused, and nobody holds its requests: {exc}"
+            assert any(tracked.is_holder for tracked in rivals), f"refused, and nobody holds its requests: {exc}"
             assert exc.code is Code.FAILED_PRECONDITION, exc
             assert _HELD in str(exc)
         else:
             assert exc.code is Code.UNAVAILABLE, exc
         self._stage.check_unchanged(before)
 
-    def _note_created(self, one: Tracked, *, rivals: list[Tracked]) -> None:
-        poison = self._node.layout.poison(ClaimUid(one.place.claim.uid))
-        one.is_adjusted = one.container.source_of(container_abi.CONFIG_DIR) != str(poison)
-        is_there_before = self._model.is_made_for(one.place)
+    def _note_created(self, tracked: Tracked, *, rivals: list[Tracked]) -> None:
+        poison = self._node.layout.poison(ClaimUid(tracked.place.claim.uid))
+        tracked.is_adjusted = tracked.container.source_of(container_abi.CONFIG_DIR) != str(poison)
+        is_there_before = self._model.is_made_for(tracked.place)
         is_told = self._node.nri.is_up and self._stage.victim is not self._node.nri
-        self._model.tracked.append(one)
-        if is_told if is_there_before else one.is_adjusted:
+        self._model.tracked.append(tracked)
+        if is_told if is_there_before else tracked.is_adjusted:
             self._tally["created"] += 1
             self._tally["evicted"] += len(rivals)
-            self._tally["taken over"] += len(self._model.predecessors(one.place))
+            self._tally["taken over"] += len(self._model.predecessors(tracked.place))
             assert not [r for r in rivals if r.is_holder], "a request has two live holders"
-            self._model.expect(one, Status.UNSTARTED)
-            for predecessor in self._model.predecessors(one.place):
+            self._model.expect(tracked, Status.UNSTARTED)
+            for predecessor in self._model.predecessors(tracked.place):
                 self._model.expect(predecessor, Status.ABSENT)
             for rival in rivals:
                 self._model.expect(rival, Status.STOPPED)
             return
         self._tally["created without nri-plugin"] += 1
         assert self._stage.may_fail(self._node.nri), "nri-plugin let a container pass without its partition"
-        self._model.expect(one, Status.ABSENT)
+        self._model.expect(tracked, Status.ABSENT)
         if self._stage.victim is self._node.nri:
-            self._model.allow(one, Status.UNSTARTED)
-            self._allow_replaced(one.place, rivals)
+            self._model.allow(tracked, Status.UNSTARTED)
+            self._allow_replaced(tracked.place, rivals)
 
     def _allow_replaced(self, place: Place, rivals: list[Tracked]) -> None:
-        """The container may have been made room for, before whoever did it died."""
-        if any(one.is_holder for one in rivals):
+        """Allows that the rivals were removed to make room for the container, before the service died."""
+        if any(tracked.is_holder for tracked in rivals):
             return
         for predecessor in self._model.predecessors(place):
             self._model.allow(predecessor, Status.ABSENT)
         for rival in rivals:
             self._model.allow(rival, Status.STOPPED)
 
-    async def _record(self, one: Tracked, found: Iterable[int]) -> bool:
-        partition = self._model.partition_of(one.place)
-        return await self._node.calls.record_pids(one.place.claim.uid, partition, one.container.id, tuple(found))
+    async def _record(self, tracked: Tracked, found: Iterable[int]) -> bool:
+        partition = self._model.partition_of(tracked.place)
+        return await self._node.calls.record_pids(tracked.place.claim.uid, partition, tracked.container.id, tuple(found))
 
     def _spec(self, place: Place) -> ContainerSpec:
         wanted = model.cdi_ids_by_request(self._model.last_specs[place.claim.uid])
@@ -254,8 +254,8 @@ class Steps:
         security = UNPRIVILEGED if HOTPLUG in place.claim.shares else {}
         return ContainerSpec(name=place.name, attempt=self._model.attempts[place.partition], cdi_devices=names, **security)
 
-    def _listed(self, one: Tracked) -> tuple[int, ...]:
-        file = self._node.layout.pids(ClaimUid(one.place.claim.uid), PartitionName(self._model.partition_of(one.place)))
+    def _listed(self, tracked: Tracked) -> tuple[int, ...]:
+        file = self._node.layout.pids(ClaimUid(tracked.place.claim.uid), PartitionName(self._model.partition_of(tracked.place)))
         return pids.decode_pids(Path(file).read_bytes())
 
 

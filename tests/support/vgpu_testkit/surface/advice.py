@@ -61,7 +61,7 @@ _PRINTED_BY = {
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """`origin` is a module's name, or a file's path from the repository root."""
+    """A message for users. `origin` is a module's name, or a file's path from the repository root."""
 
     origin: str
     text: str
@@ -71,12 +71,12 @@ class Message:
 def messages() -> tuple[Message, ...]:
     """Those of the Python code, the manifests, the chart and the web page."""
     found = [*_of_modules(), *_of_manifests(), *_of_chart(), *_of_page()]
-    return tuple(one for one in found if " " in one.text.strip())
+    return tuple(message for message in found if " " in message.text.strip())
 
 
 def commands(program: str) -> set[tuple[str, ...]]:
     """The arguments with which messages recommend another project's program. Prose can follow them."""
-    found = (match for one in messages() for match in _COMMAND.finditer(one.text) if match[1] == program)
+    found = (match for message in messages() for match in _COMMAND.finditer(message.text) if match[1] == program)
     return {tuple(match[2].split()) for match in found if match[2].strip()}
 
 
@@ -99,8 +99,8 @@ def errors(message: Message) -> list[str]:
 
 def _of_modules() -> Iterator[Message]:
     extra = [*source.ROOT.glob("tools/*/*.py"), *_CHART.glob("files/*.py"), *source.ROOT.glob("simulator/src/vgpu_demo/**/*.py")]
-    for module, text in (source.modules() | {str(one.relative_to(source.ROOT)): one.read_text() for one in extra}).items():
-        yield from (Message(module, one) for one in strings(module, ast.parse(text)))
+    for module, text in (source.modules() | {str(file.relative_to(source.ROOT)): file.read_text() for file in extra}).items():
+        yield from (Message(module, text_found) for text_found in strings(module, ast.parse(text)))
 
 
 def strings(module: str, node: ast.AST) -> Iterator[str]:
@@ -112,7 +112,7 @@ def strings(module: str, node: ast.AST) -> Iterator[str]:
             yield text
         case ast.JoinedStr(values=parts):
             yield "".join(
-                _filled(module, one.value) if isinstance(one, ast.FormattedValue) else ast.literal_eval(one) for one in parts
+                _filled(module, part.value) if isinstance(part, ast.FormattedValue) else ast.literal_eval(part) for part in parts
             )
             yield from (text for part in parts if isinstance(part, ast.FormattedValue) for text in strings(module, part))
         case _:
@@ -137,17 +137,17 @@ def _of_manifests() -> Iterator[Message]:
 
 def _scalars(value: Any) -> Iterator[str]:
     if isinstance(value, dict):
-        yield from _scalars([one for key, one in value.items() if key not in ("command", "args")])
+        yield from _scalars([item for key, item in value.items() if key not in ("command", "args")])
     elif isinstance(value, list):
-        yield from (text for one in value for text in _scalars(one))
+        yield from (text for item in value for text in _scalars(item))
     elif isinstance(value, str):
         yield value
 
 
 def _of_chart() -> Iterator[Message]:
-    for path in (one for one in (_CHART / "templates").rglob("*") if one.is_file()):
+    for path in (file for file in (_CHART / "templates").rglob("*") if file.is_file()):
         origin, text = str(path.relative_to(source.ROOT)), re.sub(r"/\*.*?\*/", "", path.read_text(), flags=re.S)
-        yield from (Message(origin, re.sub(r"%[svqd]", VALUE, one)) for one in re.findall(r'"((?:[^"\\\n]|\\.)*)"', text))
+        yield from (Message(origin, re.sub(r"%[svqd]", VALUE, literal)) for literal in re.findall(r'"((?:[^"\\\n]|\\.)*)"', text))
         if path.name == "NOTES.txt":
             yield from (Message(origin, line) for line in re.sub(r"\{\{.*?\}\}", VALUE, text).splitlines())
 
@@ -166,13 +166,13 @@ def _command_errors(text: str) -> Iterator[str]:
             continue
         command = f"{program} {subcommand[1]}"
         if command in _flags():
-            yield from (f"no flag {one} of {command}" for one in undocumented_flags(rest.split(), " ".join(_flags()[command])))
+            yield from (f"no flag {flag} of {command}" for flag in undocumented_flags(rest.split(), " ".join(_flags()[command])))
         elif subcommand[1] not in ("cannot", "needs"):  # the program is the subject of a sentence
             yield f"no command {command}"
 
 
 def _flag_errors(message: Message) -> Iterator[str]:
-    printer = next((one for package, one in _PRINTED_BY.items() if message.origin.startswith(package)), "no program")
+    printer = next((command for package, command in _PRINTED_BY.items() if message.origin.startswith(package)), "no program")
     pattern = rf"(?:([\w.-]+)'s )?({_FLAG}|(?<=use )-[a-zA-Z]\b)(?![\w{VALUE}-])"
     for owner, flag in re.findall(pattern, _COMMAND.sub("", message.text)):
         program = f"vgpu-{owner}" if owner else printer
@@ -188,10 +188,10 @@ def _flags() -> dict[str, set[str]]:
     found: defaultdict[str, set[str]] = defaultdict(lambda: {"--help"})
     for program, flag, *_ in map(str.split, inputs.flags()):
         found[program].add(flag)
-    demo = "".join(one.read_text() for one in source.ROOT.glob("simulator/src/vgpu_demo/**/*.py"))
+    demo = "".join(file.read_text() for file in source.ROOT.glob("simulator/src/vgpu_demo/**/*.py"))
     found["vgpu-demo"].update(re.findall(r'add_argument\(\s*"(--[\w-]+)"', demo))
     for parser in (cluster_parser(), node_parser()):
-        found |= {one.prog: set(one._option_string_actions) for one in parser.get_default("commands").values()}
+        found |= {command.prog: set(command._option_string_actions) for command in parser.get_default("commands").values()}
     return dict(found)
 
 
@@ -229,17 +229,17 @@ def _is_page(target: str) -> bool:
     if not (source.ROOT / path).is_file():
         return False
     headings = re.findall(r"^#+ (.*)", (source.ROOT / path).read_text(), re.M)
-    return not anchor or anchor in {re.sub(r"[^\w -]", "", one.lower()).replace(" ", "-") for one in headings}
+    return not anchor or anchor in {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
 def _is_gate(name: str) -> bool:
     """Kubernetes' gates are checked against its API server, in tests/cluster."""
-    return bool(re.fullmatch(KUBERNETES_GATE, name)) or any(one.startswith(f"{name}=") for one in inputs.feature_gates())
+    return bool(re.fullmatch(KUBERNETES_GATE, name)) or any(gate.startswith(f"{name}=") for gate in inputs.feature_gates())
 
 
 def _is_class(name: str) -> bool:
     return any(
-        re.search(rf"kind: DeviceClass\nmetadata:\n  name: {name}\n", one.read_text()) for one in _KUSTOMIZE.rglob("*.yaml")
+        re.search(rf"kind: DeviceClass\nmetadata:\n  name: {name}\n", file.read_text()) for file in _KUSTOMIZE.rglob("*.yaml")
     )
 
 

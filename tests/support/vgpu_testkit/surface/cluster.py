@@ -35,10 +35,10 @@ def labels() -> Iterator[str]:
             if _QUALIFIED.fullmatch(text) and text not in taints():
                 yield f"code {text}"
     yield from (f"code *{POLICY_ANNOTATION}={policy}" for policy in ComputePolicy)
-    for _, one in manifests.documents():
-        yield from (f"manifests {name}" for name in _QUALIFIED.findall(str(one)))
-        of_pods = one.get("spec", {}).get("template", {}).get("metadata", {}).get("labels", {})
-        yield from (f"pod {one['metadata']['name']} {label}={value}" for label, value in of_pods.items())
+    for _, document in manifests.documents():
+        yield from (f"manifests {name}" for name in _QUALIFIED.findall(str(document)))
+        of_pods = document.get("spec", {}).get("template", {}).get("metadata", {}).get("labels", {})
+        yield from (f"pod {document['metadata']['name']} {label}={value}" for label, value in of_pods.items())
     yield from (f"node {label}" for label in _node_labels())
 
 
@@ -55,7 +55,9 @@ def events() -> Iterator[str]:
 
 def devices() -> Iterator[str]:
     """DeviceClasses, and the attributes and capacities of one sample device per type."""
-    yield from (f"class {one['metadata']['name']}" for _, one in manifests.documents() if one["kind"] == "DeviceClass")
+    yield from (
+        f"class {document['metadata']['name']}" for _, document in manifests.documents() if document["kind"] == "DeviceClass"
+    )
     gpu = h100(0)
     limited = replace(INVENTORY, driver_limited=frozenset({gpu.uuid}))
     share = _memory_only(device_documents.vgpu(gpu, limited, ratios=Ratios(), needs_nri=False, is_resizable=True))

@@ -82,12 +82,17 @@ def rpcs() -> Iterator[str]:
 def _families() -> Iterator[tuple[str, str, list[str]]]:
     """The monitor's metrics come from its registry. The others come from the source: some are only registered at startup."""
     families: Any = make_registry(lambda: usage.NodeUsage(node="", gpus=(), containers=()), lambda: {"health": True}).collect()
-    yield from ((one.name, one.type, one._labelnames) for one in families)
+    yield from ((family.name, family.type, family._labelnames) for family in families)
     for _, node in source.nodes("prometheus_client", ".gauge("):
         match node:
             case ast.Call(func=ast.Name(id=kind) | ast.Attribute(attr=kind), args=[ast.Constant(value=str(name)), *rest]):
                 if kind.lower() in ("counter", "gauge", "histogram", "summary"):
-                    labels = [label for one in rest if isinstance(one, ast.List | ast.Tuple) for label in ast.literal_eval(one)]
+                    labels = [
+                        label
+                        for argument in rest
+                        if isinstance(argument, ast.List | ast.Tuple)
+                        for label in ast.literal_eval(argument)
+                    ]
                     yield name, kind.lower(), labels
 
 

@@ -36,7 +36,7 @@ def flags() -> Iterator[str]:
     for module, node in source.nodes("options.parse("):
         if isinstance(node, ast.Call) and ast.unparse(node.func) == "options.parse":
             program, options = (_value(module, argument) for argument in node.args[:2])
-            yield from (f'{program} --{one.name} {one.env} default="{one.default}"' for one in options)
+            yield from (f'{program} --{option.name} {option.env} default="{option.default}"' for option in options)
     for flag in nvidia.FLAGS:
         for name in flag.names:
             yield from (f'vgpu-device-plugin --{name} {variable} default="{flag.default}"' for variable in flag.variables)

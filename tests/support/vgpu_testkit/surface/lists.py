@@ -30,8 +30,8 @@ EXTRACTORS = {
 def differences(file: Path, entries: Iterable[str]) -> list[str]:
     """One message for each entry that only the list or only the product has."""
     listed, found = _read(file), set(entries)
-    removed = [f"{file.name}: `{one}` is gone from the product; keep it working" for one in sorted(listed - found)]
-    return removed + [f"{file.name}: `{one}` is not listed; run `make surface`" for one in sorted(found - listed)]
+    removed = [f"{file.name}: `{entry}` is gone from the product; keep it working" for entry in sorted(listed - found)]
+    return removed + [f"{file.name}: `{entry}` is not listed; run `make surface`" for entry in sorted(found - listed)]
 
 
 def extend(file: Path, entries: Iterable[str]) -> None:

@@ -15,35 +15,43 @@ from vgpu_testkit.surface import source
 def documents() -> list[tuple[str, dict[str, Any]]]:
     """Each object, merge patch and kustomization, with its directory."""
     root = source.ROOT / "deploy/kustomize"
-    found = [(file, one) for file in root.rglob("*.yaml") for one in yaml.load_all(file.read_text(), yaml.CSafeLoader)]
-    return [(str(file.parent.relative_to(root)), one) for file, one in found if isinstance(one, dict) and "kind" in one]
+    found = [(file, document) for file in root.rglob("*.yaml") for document in yaml.load_all(file.read_text(), yaml.CSafeLoader)]
+    return [
+        (str(file.parent.relative_to(root)), document)
+        for file, document in found
+        if isinstance(document, dict) and "kind" in document
+    ]
 
 
 def components() -> Iterator[str]:
     """Bases, components and overlays."""
-    yield from (f"{folder} {one['kind']}" for folder, one in documents() if one["kind"] in ("Component", "Kustomization"))
+    yield from (
+        f"{folder} {document['kind']}" for folder, document in documents() if document["kind"] in ("Component", "Kustomization")
+    )
 
 
 def objects() -> Iterator[str]:
     """Targets of users' patches: objects, containers, ports, volumes and images."""
-    for _, one in documents():
-        for generator in one.get("configMapGenerator", ()):
+    for _, document in documents():
+        for generator in document.get("configMapGenerator", ()):
             yield f"ConfigMap/{generator['name']}"
-        for patch in one.get("patches", ()):
+        for patch in document.get("patches", ()):
             if patch.get("target", {}).get("version", "").startswith("alias"):
                 yield f"image {yaml.safe_load(patch['patch'])[0]['value'].partition(':')[0]}"
-        if "/alias" in one["apiVersion"]:  # see components/library-set/image-aliases.yaml
-            yield f"image {one['metadata']['name'].partition(':')[0]}"
-        elif "name" in one.get("metadata", ()):
-            name = f"{one['kind']}/{one['metadata']['name']}"
+        if "/alias" in document["apiVersion"]:  # see components/library-set/image-aliases.yaml
+            yield f"image {document['metadata']['name'].partition(':')[0]}"
+        elif "name" in document.get("metadata", ()):
+            name = f"{document['kind']}/{document['metadata']['name']}"
             yield name
-            yield from (f"{name} webhook {webhook['name']}" for webhook in one.get("webhooks", ()))
-            yield from _pod_parts(name, one.get("spec", {}).get("template", {}).get("spec", {}))
+            yield from (f"{name} webhook {webhook['name']}" for webhook in document.get("webhooks", ()))
+            yield from _pod_parts(name, document.get("spec", {}).get("template", {}).get("spec", {}))
 
 
 def alerts() -> Iterator[str]:
     """Alerts with their labels, and recording rules."""
-    groups = [group for _, one in documents() if one["kind"] == "PrometheusRule" for group in one["spec"]["groups"]]
+    groups = [
+        group for _, document in documents() if document["kind"] == "PrometheusRule" for group in document["spec"]["groups"]
+    ]
     for rule in (rule for group in groups for rule in group["rules"]):
         if "record" in rule:
             yield f"record {rule['record']}"

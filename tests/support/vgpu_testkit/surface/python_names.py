@@ -51,13 +51,13 @@ def _describe_module(name: str, file: Path) -> Iterator[str]:
     if module.__file__ != str(file):
         raise ImportError(f"{name} was imported from {module.__file__}; put {file} first on PYTHONPATH")
     defined = dict(_definitions(ast.parse(file.read_text()).body))
-    defined |= {one: None for one in getattr(module, "__all__", ()) if one not in defined}
-    public = sorted(one for one in defined if not one.startswith("_") and hasattr(module, one))
-    yield " ".join([name, *(one if defined[one] is None else _entry(module, one) for one in public)])
-    for one in (one for one in public if isinstance(defined[one], ast.ClassDef)):
-        owner = getattr(module, one)
+    defined |= {identifier: None for identifier in getattr(module, "__all__", ()) if identifier not in defined}
+    public = sorted(identifier for identifier in defined if not identifier.startswith("_") and hasattr(module, identifier))
+    yield " ".join([name, *(identifier if defined[identifier] is None else _entry(module, identifier) for identifier in public)])
+    for identifier in (identifier for identifier in public if isinstance(defined[identifier], ast.ClassDef)):
+        owner = getattr(module, identifier)
         if members := sorted(_members(owner)):
-            yield " ".join([f"{name}:{one}", *(_entry(owner, member) for member in members)])
+            yield " ".join([f"{name}:{identifier}", *(_entry(owner, member) for member in members)])
 
 
 def _definitions(statements: Iterable[ast.stmt]) -> Iterator[tuple[str, ast.stmt | None]]:
@@ -67,10 +67,12 @@ def _definitions(statements: Iterable[ast.stmt]) -> Iterator[tuple[str, ast.stmt
             case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ClassDef():
                 yield node.name, node
             case ast.Assign() | ast.AnnAssign():
-                stored = (one for one in ast.walk(node) if isinstance(one, ast.Name) and isinstance(one.ctx, ast.Store))
-                yield from ((one.id, None) for one in stored)
+                stored = (
+                    target for target in ast.walk(node) if isinstance(target, ast.Name) and isinstance(target.ctx, ast.Store)
+                )
+                yield from ((target.id, None) for target in stored)
             case ast.ImportFrom():
-                yield from ((one.name, None) for one in node.names if one.asname == one.name)
+                yield from ((alias.name, None) for alias in node.names if alias.asname == alias.name)
             case ast.If() | ast.Try():
                 yield from _definitions([*node.body, *node.orelse])
 
@@ -78,11 +80,11 @@ def _definitions(statements: Iterable[ast.stmt]) -> Iterator[tuple[str, ast.stmt
 def _members(owner: type) -> set[str]:
     """Methods, fields and the attributes that `__init__` sets, including those of base classes in the same package."""
     names: set[str] = set()
-    for one in (one for one in owner.__mro__ if one.__module__.partition(".")[0] == owner.__module__.partition(".")[0]):
-        code = getattr(vars(one).get("__init__"), "__code__", None)
+    for base in (base for base in owner.__mro__ if base.__module__.partition(".")[0] == owner.__module__.partition(".")[0]):
+        code = getattr(vars(base).get("__init__"), "__code__", None)
         stored = [step.argval for step in dis.get_instructions(code) if step.opname == "STORE_ATTR"] if code else []
-        names |= {name for name in (*vars(one), *inspect.get_annotations(one), *stored) if not name.startswith("_")}
-        names |= {name for name, value in vars(one).items() if _is_special_method(name, value, one)}
+        names |= {name for name in (*vars(base), *inspect.get_annotations(base), *stored) if not name.startswith("_")}
+        names |= {name for name, value in vars(base).items() if _is_special_method(name, value, base)}
     return names
 
 
@@ -99,8 +101,8 @@ def _entry(owner: object, name: str) -> str:
         return name
     # The text of a signature shows defaults by `repr`.
     plain = [
-        one.replace(annotation=one.empty, default=one.empty if one.default is one.empty else ...)
-        for one in _public_parameters(signature)
+        parameter.replace(annotation=parameter.empty, default=parameter.empty if parameter.default is parameter.empty else ...)
+        for parameter in _public_parameters(signature)
     ]
     parameters = str(Signature(plain)).replace("Ellipsis", "").replace(" ", "")
     return f"{'async:' if inspect.iscoroutinefunction(getattr(owner, name)) else ''}{name}{parameters}"
@@ -108,7 +110,11 @@ def _entry(owner: object, name: str) -> str:
 
 def _public_parameters(signature: Signature) -> list[Parameter]:
     """Without the optional ones that start with an underscore, such as the private fields of a dataclass."""
-    return [one for one in signature.parameters.values() if not one.name.startswith("_") or one.default is one.empty]
+    return [
+        parameter
+        for parameter in signature.parameters.values()
+        if not parameter.name.startswith("_") or parameter.default is parameter.empty
+    ]
 
 
 def _signature(owner: object, name: str) -> Signature | None:
@@ -143,14 +149,20 @@ def _fault(owner: object, entry: str, members: set[str]) -> str | None:
 def _check_calls(released: Signature, today: Signature) -> None:
     """Binds all arguments and only the required ones, each by position and by keyword. Raises TypeError."""
     every = _public_parameters(released)
-    required = [one for one in every if one.default is one.empty and one.kind not in (one.VAR_POSITIONAL, one.VAR_KEYWORD)]
+    required = [
+        parameter
+        for parameter in every
+        if parameter.default is parameter.empty and parameter.kind not in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
+    ]
     by_position = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD, Parameter.VAR_POSITIONAL)
     for given in (every, required):
         for kinds in (by_position, (Parameter.POSITIONAL_ONLY,)):
-            values = [one.name for one in given if one.kind in kinds]
-            named = {one.name: one.name for one in given if one.kind not in (*kinds, Parameter.VAR_POSITIONAL)}
+            values = [parameter.name for parameter in given if parameter.kind in kinds]
+            named = {
+                parameter.name: parameter.name for parameter in given if parameter.kind not in (*kinds, Parameter.VAR_POSITIONAL)
+            }
             bound = today.bind(*values, **named).arguments
-            for name in (one.name for one in given if one.kind is Parameter.POSITIONAL_OR_KEYWORD):
+            for name in (parameter.name for parameter in given if parameter.kind is Parameter.POSITIONAL_OR_KEYWORD):
                 if bound.get(name, name) != name:
                     raise TypeError(f"'{name}' has another position")
 

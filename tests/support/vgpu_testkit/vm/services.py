@@ -104,7 +104,7 @@ def daemonset_containers() -> dict[str, ContainerSpec]:
 
 
 def with_driver_memory_limits(specs: Mapping[str, ContainerSpec]) -> dict[str, ContainerSpec]:
-    """`daemonset_containers` with components/driver-memory-limits in place of monitor-virtual-memory."""
+    """Returns `daemonset_containers` with components/driver-memory-limits in place of monitor-virtual-memory."""
     dra, monitor = _patch("driver-memory-limits/daemonset.yaml"), _patch("driver-memory-limits/monitor.yaml")
     gates = {entry["name"]: entry["value"] for entry in dra["env"]}["OPTIONAL_GATES"]
     return {
@@ -115,7 +115,7 @@ def with_driver_memory_limits(specs: Mapping[str, ContainerSpec]) -> dict[str, C
 
 
 def with_stop_overruns(specs: Mapping[str, ContainerSpec]) -> dict[str, ContainerSpec]:
-    """`daemonset_containers` with components/stop-overruns."""
+    """Returns `daemonset_containers` with components/stop-overruns."""
     patch = _patch("stop-overruns/daemonset.yaml")
     env = {entry["name"]: entry["value"] for entry in patch["env"]}
     return {**specs, "dra-plugin": replace(_remount(specs["dra-plugin"], patch), env=env)}
@@ -178,9 +178,12 @@ def _patch(path: str) -> dict[str, Any]:
 def _remount(spec: ContainerSpec, patch: Mapping[str, Any]) -> ContainerSpec:
     """The container with the patch's mounts, each of which has the same path on the host."""
     patched = {
-        one["mountPath"]: Mount(
-            one["mountPath"], one["mountPath"], readonly=bool(one["readOnly"]), readonly_below=bool(one["recursiveReadOnly"])
+        mount["mountPath"]: Mount(
+            mount["mountPath"],
+            mount["mountPath"],
+            readonly=bool(mount["readOnly"]),
+            readonly_below=bool(mount["recursiveReadOnly"]),
         )
-        for one in patch["volumeMounts"]
+        for mount in patch["volumeMounts"]
     }
     return replace(spec, mounts=tuple(({mount.container_path: mount for mount in spec.mounts} | patched).values()))

@@ -37,7 +37,9 @@ _BY_NAME_ONLY = ("secrets", "mutatingwebhookconfigurations", "validatingwebhookc
 
 
 class ApiServer:
-    """`failures` has the status with which requests such as "list pods" fail, until the test removes it.
+    """A stand-in API server for the webhook.
+
+    `failures` has the status with which requests such as "list pods" fail, until the test removes it.
 
     A 429 asks the client to wait for `retry_after_s`. More than `most_requests` fail the test.
     """
@@ -201,7 +203,7 @@ def patch_status(stored: Object, changes: Object, *, manager: str) -> Object:
     """A merge patch of top-level status fields. The manager becomes the owner only of those whose value it changes."""
     status = stored.get("status", {})
     changed = {f"f:{name}": value for name, value in changes.items() if status.get(name) != value}
-    owned = {one["manager"]: one["fieldsV1"]["f:status"] for one in stored["metadata"].get("managedFields", ())}
+    owned = {entry["manager"]: entry["fieldsV1"]["f:status"] for entry in stored["metadata"].get("managedFields", ())}
     owned = {name: {key: {} for key in fields if key not in changed} for name, fields in owned.items()}
     owned[manager] = owned.get(manager, {}) | {key: {} for key, value in changed.items() if value is not None}
     entries = [{"manager": name, "subresource": "status", "fieldsV1": {"f:status": fields}} for name, fields in owned.items()]

@@ -31,7 +31,7 @@ class Bench:
 
     async def start(self, work: Mapping[str, Coroutine[Any, Any, None]]) -> None:
         """Runs the work until the test ends, and returns when it is idle."""
-        self._tasks += [asyncio.create_task(one, name=name) for name, one in work.items()]
+        self._tasks += [asyncio.create_task(coroutine, name=name) for name, coroutine in work.items()]
         await self.settle()
 
     async def start_view(self) -> None:

@@ -20,15 +20,15 @@ def mig(profile: str = "", count: int = 1, **capacity: str) -> Object:
 
 def mig_claim(*requests: Object | list[Object], constraint: Object | None = None, name: str = "gpus") -> Object:
     """A claim with the requests r0, r1 and so on."""
-    document = claim(name, **{f"r{number}": one for number, one in enumerate(requests)})
+    document = claim(name, **{f"r{number}": request for number, request in enumerate(requests)})
     document["spec"]["devices"]["constraints"] = [constraint] if constraint else []
     return document
 
 
 async def publish(bench: Bench, slices: Iterable[Object]) -> list[Object]:
     """Stores dra-plugin's slices, and returns them when the watches have delivered them."""
-    named = (one | {"metadata": {"name": one["metadata"]["generateName"]}} for one in slices)
-    stored = [bench.server.put("resourceslices", one) for one in named]
+    named = (resource_slice | {"metadata": {"name": resource_slice["metadata"]["generateName"]}} for resource_slice in slices)
+    stored = [bench.server.put("resourceslices", resource_slice) for resource_slice in named]
     await bench.settle()
     return stored
 

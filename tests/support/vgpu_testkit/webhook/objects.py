@@ -27,7 +27,7 @@ def devices(device_class: str = "vgpu-manager", *, selector: str = "", count: in
 def claim(name: str = "gpus", /, **requests: Object | list[Object]) -> Object:
     """A ResourceClaim. A list holds the alternatives of a request, which are named `option-0`, `option-1` and so on."""
     entries = [
-        {"name": request, "firstAvailable": [{"name": f"option-{i}", **one} for i, one in enumerate(wanted)]}
+        {"name": request, "firstAvailable": [{"name": f"option-{i}", **option} for i, option in enumerate(wanted)]}
         if isinstance(wanted, list)
         else {"name": request, "exactly": wanted}
         for request, wanted in requests.items()
@@ -60,7 +60,10 @@ def pod(*containers: Object, name: str = "train", **spec: Any) -> Object:
 def webhook_configuration(*subjects: str, name: str = "vgpu-manager") -> Object:
     """As `kubectl apply` leaves it: without a CA bundle and without secret paths."""
     client = {"service": {"namespace": "vgpu-manager", "name": "vgpu-webhook"}}
-    return {"metadata": {"name": name}, "webhooks": [{"name": f"{one}.{DRIVER}", "clientConfig": client} for one in subjects]}
+    return {
+        "metadata": {"name": name},
+        "webhooks": [{"name": f"{subject}.{DRIVER}", "clientConfig": client} for subject in subjects],
+    }
 
 
 def creation(resource: str, document: Object, *, is_dry_run: bool = False) -> Review:

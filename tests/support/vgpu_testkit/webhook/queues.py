@@ -12,7 +12,7 @@ def budget_namespace(gib: int) -> Object:
 
 def pending_pod(name: str, *entries: str, uses: str = "") -> Object:
     """A pod without a gate. `entries` refer to templates, and `uses` is the name of a claim."""
-    claims = [{"name": one, "resourceClaimTemplateName": one} for one in entries]
+    claims = [{"name": entry, "resourceClaimTemplateName": entry} for entry in entries]
     claims += [{"name": "named", "resourceClaimName": uses}] if uses else []
     return {"metadata": {**metadata(name), "generation": 1}, "spec": {"resourceClaims": claims}, "status": {"phase": "Pending"}}
 

@@ -84,7 +84,7 @@ def new_pair() -> KeyPair:
 
 @asynccontextmanager
 async def served(folder: Path, judges: Mapping[str, AdmissionHandler], limits: Limits | None = None) -> AsyncIterator[Served]:
-    """In the block, the server answers with these judges, each at the path that has its name. There is no API server."""
+    """Serves these handlers during the block, each at the path that has its name. There is no API server."""
 
     async def connect() -> Any:
         raise ApiUnavailable("there is no API server")
@@ -133,7 +133,7 @@ async def _allow(_: Review) -> AdmissionResponse:
 
 @asynccontextmanager
 async def scraped_webhook(folder: Path, address: str) -> AsyncIterator[None]:
-    """In the block, a webhook that is well has its metrics at HOST:PORT."""
+    """Serves the metrics of a healthy webhook at HOST:PORT during the block."""
     async with served(folder, {"pods": _allow}) as found:
         endpoint = Endpoint(
             live=lambda: None, ready=lambda: None, directories=lambda: (), metrics=found.metrics.registry, debug={}

@@ -66,13 +66,13 @@ class ForkedDaemon(Daemon):
 
 def forked(daemon: Daemon, *, native: Path, timers: Mapping[str, float] = DEFAULTS) -> ForkedDaemon:
     """The same service, forked at each start."""
-    values = {one.name: getattr(daemon, one.name) for one in fields(Daemon)}
+    values = {field.name: getattr(daemon, field.name) for field in fields(Daemon)}
     return ForkedDaemon(**values, zygote=_zygote(native), timers=dict(timers))
 
 
 def forked_stack(stack: Stack, *, native: Path, timers: Mapping[str, float] = DEFAULTS) -> Stack:
     """The same three services, forked at each start."""
-    dra, nri, registry = (forked(one, native=native, timers=timers) for one in (stack.dra, stack.nri, stack.registry))
+    dra, nri, registry = (forked(daemon, native=native, timers=timers) for daemon in (stack.dra, stack.nri, stack.registry))
     return replace(stack, dra=dra, nri=nri, registry=registry)
 
 

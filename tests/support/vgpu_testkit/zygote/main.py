@@ -26,7 +26,7 @@ _LIBC = ctypes.CDLL(None)
 
 
 def main() -> None:
-    """`argv`: the descriptor of the socket, then the modules to import."""
+    """Runs the zygote. `argv` has the descriptor of the socket, then the modules to import."""
     with contextlib.suppress(ConnectionError):  # closed over there, with the end of a child unread
         _serve()
 

@@ -42,7 +42,7 @@ class Zygote:
     """The process that forks, while its context is entered."""
 
     def __init__(self, modules: Iterable[str], *, environment: Mapping[str, str] | None = None) -> None:
-        """`environment` is added to this process's for the zygote itself, whose preloaded libraries its children have too."""
+        """Creates a zygote with `environment` added to this process's. Its children inherit its preloaded libraries."""
         self._modules = tuple(modules)
         self._environment = {**os.environ, "PYTHONPATH": str(_SUPPORT), **(environment or {})}
         self._codes: dict[int, int] = {}

@@ -56,8 +56,8 @@ USE = NodeUsage(
         _container(
             "dcgm",
             *(
-                DeviceUsage(gpu_uuid=gpu_uuid(one), device="admin", claim="dcgm", memory_used_bytes=0, has_admin_access=True)
-                for one in (2, 3)
+                DeviceUsage(gpu_uuid=gpu_uuid(index), device="admin", claim="dcgm", memory_used_bytes=0, has_admin_access=True)
+                for index in (2, 3)
             ),
         ),
     ),
