@@ -28,8 +28,8 @@ def new_bench(short_dir: Path, native: Path) -> Iterator[Callable[[str], DraBenc
         return benches[-1]
 
     yield make
-    for one in benches:
-        one.dra.kill()
+    for started in benches:
+        started.dra.kill()
 
 
 @pytest.fixture(scope="module")

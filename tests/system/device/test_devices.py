@@ -36,7 +36,9 @@ async def test_a_container_gets_its_gpus_by_cdi(bench: DeviceBench, kubelet: Dev
 
     devices, answer = await kubelet.allocate(GPU, 2)
 
-    assert [one.name for one in answer.cdi_devices] == [f"k8s.device-plugin.nvidia.com/gpu={uuid}" for uuid in sorted(devices)]
+    assert [device.name for device in answer.cdi_devices] == [
+        f"k8s.device-plugin.nvidia.com/gpu={uuid}" for uuid in sorted(devices)
+    ]
     (file,) = bench.node.cdi_dir.iterdir()
     defined = {device["name"] for device in json.loads(file.read_bytes())["devices"]}
     assert devices <= defined
@@ -102,7 +104,7 @@ async def test_gpus_are_offered_when_the_driver_is_loaded_late(bench: DeviceBenc
     await kubelet.has_healthy(GPU, 8)
 
 
-async def test_replicas_of_a_gpu_become_ill_together(bench: DeviceBench, kubelet: DeviceManager) -> None:
+async def test_replicas_of_a_gpu_become_unhealthy_together(bench: DeviceBench, kubelet: DeviceManager) -> None:
     bench.configure(sharing={"timeSlicing": {"resources": [{"name": GPU, "replicas": 4}]}})
     await start(bench, kubelet, devices=32)
     before = kubelet.messages[GPU]
@@ -190,7 +192,7 @@ async def test_garbage_ends_its_call_and_nothing_else(bench: DeviceBench, kubele
     assert kubelet.allocatable(GPU) == 8
 
 
-async def test_a_stream_that_is_never_read_delays_nobody(bench: DeviceBench, kubelet: DeviceManager) -> None:
+async def test_stream_that_is_never_read_delays_no_other_client(bench: DeviceBench, kubelet: DeviceManager) -> None:
     """800 devices are more than fits between two messages, so the second one has no room."""
     bench.configure(sharing={"timeSlicing": {"resources": [{"name": GPU, "replicas": 100}]}})
     await start(bench, kubelet, devices=800)

@@ -1,4 +1,4 @@
-"""A GPU is given away by one service at a time, also while it moves from dra-plugin to device-plugin with pods running."""
+"""Only one service at a time allocates a GPU, even while it moves from dra-plugin to device-plugin with pods running."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ async def test_the_operator_splits_the_gpus_of_a_node(bench: DeviceBench, kubele
 
 
 async def test_a_node_whose_last_gpu_has_moved_shows_none_at_once(bench: DeviceBench, kubelet: DeviceManager) -> None:
-    """kubelet would go on showing those of a resource that nobody serves, for five minutes."""
+    """Otherwise kubelet would show the devices of an unserved resource for five more minutes."""
     bench.plugin.start()
     await kubelet.has_healthy(GPU, 8)
 
@@ -85,5 +85,5 @@ async def test_mig_devices_of_a_gpu_with_dynamic_instances_are_not_opened(bench:
 
     await kubelet.has_healthy("nvidia.com/mig-1g.10gb", 1)
     assert (await bench.plugin.debug("state"))["unreadable_gpus"] == []
-    names = {one["name"] for spec in bench.node.cdi_dir.glob("*.json") for one in json.loads(spec.read_text())["devices"]}
+    names = {device["name"] for spec in bench.node.cdi_dir.glob("*.json") for device in json.loads(spec.read_text())["devices"]}
     assert sorted(name for name in names if ":" in name) == ["0:0", "1:0"]

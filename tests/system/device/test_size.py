@@ -27,7 +27,7 @@ async def test_the_longest_list_is_served_also_when_a_gpu_fails(bench: DeviceBen
 
     devices, _ = await kubelet.allocate(GPU, 8)
 
-    assert len({one.partition("::")[0] for one in devices}) == 8
+    assert len({device_id.partition("::")[0] for device_id in devices}) == 8
     assert 0 <= KUBELET_LIMIT - message_bytes(kubelet) < message_bytes(kubelet) / MOST
     bench.node.inject_event("GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002", XID, 79)
     await kubelet.has_healthy(GPU, 7 * MOST)

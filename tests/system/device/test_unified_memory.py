@@ -20,4 +20,6 @@ async def test_a_gb10_is_advertised_whole_and_time_sliced(bench: DeviceBench, ku
     await kubelet.has_healthy(GPU, 4)
     _, answer = await kubelet.allocate(GPU, 1)
 
-    assert "k8s.device-plugin.nvidia.com/gpu=GPU-6b10c7e2-91d4-4a3f-8e57-000000000000" in [one.name for one in answer.cdi_devices]
+    assert "k8s.device-plugin.nvidia.com/gpu=GPU-6b10c7e2-91d4-4a3f-8e57-000000000000" in [
+        device.name for device in answer.cdi_devices
+    ]

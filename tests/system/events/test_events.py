@@ -1,4 +1,4 @@
-"""Refusals and faults that concern a user become Events of the object that the user looks at, without secrets."""
+"""Rejections and faults that concern a user become Events of the object that the user looks at, without secrets."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def told(event: dict[str, Any]) -> tuple[str, str, str, str]:
     return about.get("namespace", ""), about["name"], about["uid"], event["reason"]
 
 
-async def test_refused_container_is_told_to_its_pod_without_the_secret(bench: DraBench, server: ApiServer) -> None:
+async def test_container_rejection_is_reported_to_its_pod_without_the_secret(bench: DraBench, server: ApiServer) -> None:
     await prepared(bench, server)
     shown = bench.shown(CLAIM, CONTAINER)
     nonce = shown.grants[0].value.rpartition("/")[2]
@@ -47,7 +47,7 @@ async def test_refused_container_is_told_to_its_pod_without_the_secret(bench: Dr
     assert nonce not in json.dumps(event)
 
 
-async def test_refused_start_is_told_to_the_pod(bench: DraBench, server: ApiServer) -> None:
+async def test_rejected_start_is_reported_to_the_pod(bench: DraBench, server: ApiServer) -> None:
     await prepared(bench, server)
     await bench.ensure(CLAIM, CONTAINER)
     bench.host.populate(CONTAINER.cgroup, [CONTAINER.pid])
@@ -62,7 +62,7 @@ async def test_refused_start_is_told_to_the_pod(bench: DraBench, server: ApiServ
     assert "vGPU mount" in event["message"]
 
 
-async def test_refused_prepare_is_told_to_the_claim_and_its_pods(bench: DraBench, server: ApiServer) -> None:
+async def test_rejected_prepare_is_reported_to_the_claim_and_its_pods(bench: DraBench, server: ApiServer) -> None:
     document = CLAIM.document()
     document["status"]["reservedFor"] = [{"resource": "pods", "name": "two-workers-0", "uid": POD_UID}]
     document["status"]["allocation"]["devices"]["results"][0]["device"] = "vgpu-77"
@@ -106,7 +106,7 @@ async def test_record_that_names_no_claim_is_told_to_the_node_alone(bench: DraBe
     assert f"claim {CLAIM.uid} is quarantined" in event["message"]
 
 
-async def test_slices_that_the_api_server_refuses_are_told_to_the_node(bench: DraBench, server: ApiServer) -> None:
+async def test_slices_that_the_api_server_rejects_are_reported_to_the_node(bench: DraBench, server: ApiServer) -> None:
     server.fail_next("create", 403, times=10_000)
     bench.dra.start()
 
@@ -116,7 +116,7 @@ async def test_slices_that_the_api_server_refuses_are_told_to_the_node(bench: Dr
     assert event["reason"] == "VgpuResourceSlicesRefused"
 
 
-async def test_api_server_that_is_away_keeps_no_container_waiting(bench: DraBench, server: ApiServer) -> None:
+async def test_unavailable_api_server_delays_no_container(bench: DraBench, server: ApiServer) -> None:
     await prepared(bench, server)
     server.fail_next("create event", 0, times=3)
     shown = bench.shown(CLAIM, CONTAINER)

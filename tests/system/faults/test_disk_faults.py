@@ -1,4 +1,4 @@
-"""When the disk refuses a call, only that operation fails. It names path and errno, leaves nothing half done, and works later."""
+"""When a disk call fails, only its operation fails. It names path and errno, leaves nothing half done, and works later."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def one_call_is_an_io_error(control: CrashControl, number: int) -> None:
 
 @pytest.mark.parametrize("fault", [disk_stays_full, one_call_is_an_io_error], ids=lambda f: f.__name__)
 @pytest.mark.parametrize("operation", [*OPERATIONS, *EAGER_OPERATIONS, *RESIZE_OPERATIONS], ids=lambda o: o.name)
-async def test_call_that_the_disk_refuses_fails_its_operation_alone(
+async def test_failed_file_system_call_fails_only_its_operation(
     bench: DraBench, control: CrashControl, operation: Operation[Scene], fault: Fault
 ) -> None:
     for manifest in (BYSTANDER, NEIGHBOUR):
@@ -96,7 +96,7 @@ async def test_call_that_the_disk_refuses_fails_its_operation_alone(
     assert bench.dra.process.poll() is None
 
 
-async def test_read_only_disk_refuses_every_change_and_what_is_there_goes_on(bench: DraBench, control: CrashControl) -> None:
+async def test_read_only_disk_fails_every_change_and_existing_state_keeps_working(bench: DraBench, control: CrashControl) -> None:
     for manifest in (CLAIM, BYSTANDER):
         manifest.write(bench.claims)
     await bench.start()
@@ -125,7 +125,7 @@ async def test_read_only_disk_refuses_every_change_and_what_is_there_goes_on(ben
 
 
 async def _refusal(operation: Operation[Scene], scene: Scene) -> str | None:
-    """The refusal of the operation. None when it succeeded: a fault while the trash is emptied refuses nothing."""
+    """Returns the operation's error, or None if it succeeded. A fault while the trash is emptied fails nothing."""
     try:
         await operation.act(scene)
     except KubeletRefusal as exc:

@@ -67,7 +67,7 @@ def listed(bench: DraBench) -> tuple[int, ...]:
     return pids.decode_pids(path.read_bytes())
 
 
-async def test_full_disk_refuses_what_is_new_and_keeps_what_is_there(small: DraBench, disk: SmallDisk) -> None:
+async def test_full_disk_fails_new_work_and_keeps_existing_state(small: DraBench, disk: SmallDisk) -> None:
     before = small.picture()
 
     with disk.full():
@@ -129,7 +129,7 @@ async def test_first_process_of_a_running_container_registers(
         assert (listed(small), trees.halves(*small.roots)) == ((CONTAINER.pid,), [])
         small.dra.kill()
         await small.start()
-        assert [one["container_id"] for one in await small.dra.debug("partitions")] == [CONTAINER.runtime_id]
+        assert [partition["container_id"] for partition in await small.dra.debug("partitions")] == [CONTAINER.runtime_id]
 
 
 @EXHAUSTED

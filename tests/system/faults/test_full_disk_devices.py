@@ -57,7 +57,7 @@ class Node:
 async def node(bench: DraBench, native: Path, short_dir: Path) -> AsyncIterator[Node]:
     with ExitStack() as stack:
         directories = (bench.node.manager_dir, bench.node.cdi_dir, gpu_setup.directory(bench.node), short_dir / "m")
-        state_disk, *run_disks = (stack.enter_context(small_disk(one)) for one in directories)
+        state_disk, *run_disks = (stack.enter_context(small_disk(directory)) for directory in directories)
         mig, pod = MigBench(bench, native=native, poll_s=600), MpsPod(bench.node, short_dir / "m/mps")
         stack.callback(pod.power_off)
         stack.callback(mig.kill)

@@ -66,7 +66,7 @@ SOCKETS = (
     Socket(
         name="registration",
         path=lambda bench: bench.node.kubelet_dir / "plugins_registry/manager.nvidia.com-reg.sock",
-        # Not NotifyRegistrationStatus: one that says "refused" rightly makes the socket anew and ends its connections.
+        # Not NotifyRegistrationStatus: one that reports a failure rightly recreates the socket and closes its connections.
         methods=("/pluginregistration.Registration/GetInfo",),
         probe=(pluginregistration.InfoRequest(), pluginregistration.PluginInfo),
         sample=bytes(pluginregistration.RegistrationStatus(plugin_registered=True, error="none")),
@@ -126,7 +126,7 @@ WRONG_TYPES = (b"\x08\x07", b"\x10\x07", b"\x18\x07", b"\x20\x07", b"\x29" + byt
     ],
     ids=itertools.count(),
 )
-async def test_registration_that_is_none_is_refused_as_malformed(shared_bench: DraBench, sent: bytes) -> None:
+async def test_invalid_registration_is_rejected_as_malformed(shared_bench: DraBench, sent: bytes) -> None:
     path, before = shared_bench.node.run_dir / "registrations/claims.sock", shared_bench.picture()
 
     with pytest.raises(GRPCError) as refusal:
@@ -195,7 +195,7 @@ class Client:
         return self._channel.dials if self._channel else 0
 
     async def ask(self) -> object:
-        """The answer, or the status of the refusal."""
+        """Returns the response, or the status of the rejection."""
         if self._channel is None:
             self._channel = _CountedChannel(path=str(self._path))
         request, response = self._socket.probe

@@ -40,7 +40,9 @@ async def test_start_killed_before_any_call_is_made_good_by_the_next(
     assert {"mkdir", "flock", "rename", "fsync", "unlink", "rmdir", "write"} <= set(counted)
     # The disk check opens files without a name in these directories, so a crash there leaves nothing.
     of_check = ("/claims", "/cdi", "(deleted)")
-    points = {n: one for n, one in enumerate(calls, start=1) if one.name.startswith("mkdir") or not one.path.endswith(of_check)}
+    points = {
+        n: call for n, call in enumerate(calls, start=1) if call.name.startswith("mkdir") or not call.path.endswith(of_check)
+    }
     for number, call in points.items():
         where = f"start, before call {number} of {len(calls)}: {call.name} {call.path}"
         for root, copy in saved:

@@ -49,7 +49,7 @@ async def report(node: DraBench, gpu: GpuUuid, xid: int) -> None:
 async def until_taints(node: DraBench, expected: dict[GpuUuid, list[str]]) -> None:
     async def has_them() -> bool:
         gpus = (await node.dra.debug("health"))["gpus"]
-        found = {uuid: [taint.partition("/")[2] for taint in one["taints"]] for uuid, one in gpus.items() if one["taints"]}
+        found = {uuid: [taint.partition("/")[2] for taint in gpu["taints"]] for uuid, gpu in gpus.items() if gpu["taints"]}
         return bool(gpus) and found == expected
 
     await polling.until(has_them)

@@ -73,7 +73,7 @@ async def test_an_xid_of_a_new_instance_taints_it_and_not_its_gpu(running: DraBe
 
     health = await health_after_xid(running, device)
 
-    assert {uuid: one["taints"] for uuid, one in health["migs"].items()} == {
+    assert {uuid: mig["taints"] for uuid, mig in health["migs"].items()} == {
         device.uuid: ["manager.nvidia.com/xid=999:NoSchedule"]
     }
     assert health["gpus"][GPU]["taints"] == []

@@ -62,7 +62,7 @@ def test_an_instance_exists_from_ensure_until_release(
 def test_each_placement_becomes_the_device_that_it_describes(setup: Daemon, client: SetupClient, idle_bench: DraBench) -> None:
     restart(setup)
     placements = published(idle_bench).placements
-    last = {one.profile: one for one in placements}
+    last = {placement.profile: placement for placement in placements}
 
     assert len(placements) == 25
     assert sorted(last) == ["1g.10gb", "1g.10gb+me", "1g.20gb", "2g.20gb", "3g.40gb", "4g.40gb", "7g.80gb"]
@@ -138,7 +138,7 @@ def test_an_instance_is_created_again_after_a_reset(
 
     second = client.ensure_instance(A, GPU, profile_id=TWO_G, start=2)
 
-    assert [one.uuid for one in driver.instances()] == [second.uuid] != [first.uuid]
+    assert [instance.uuid for instance in driver.instances()] == [second.uuid] != [first.uuid]
 
 
 def test_an_instance_in_use_blocks_its_slices_until_a_poll_destroys_it(
@@ -226,7 +226,7 @@ def test_a_kill_at_an_nvml_call_leaves_no_instance_behind(
     driver.kill_caller_of(function)
 
     assert outcome(lambda: (client.ensure_instance(A, GPU, profile_id=TWO_G, start=2), client.release(A))) == "NotReady"
-    assert [one.uuid is not None for one in driver.instances()] == left
+    assert [instance.uuid is not None for instance in driver.instances()] == left
     idle_bench.node.heal()
     restart(setup)
 

@@ -171,7 +171,7 @@ def test_the_session_ends_with_the_driver_and_events_resume_with_the_next(
     idle_bench.node.inject_event(GPU, 8, 119)
 
     wait_until(lambda: gpu_setup.event_log(idle_bench.node).events, "the XID is relayed")
-    assert [(one.gpu, one.code) for one in gpu_setup.event_log(idle_bench.node).events] == [(GPU, 119)]
+    assert [(event.gpu, event.code) for event in gpu_setup.event_log(idle_bench.node).events] == [(GPU, 119)]
 
 
 @pytest.mark.usefixtures("polls_often")

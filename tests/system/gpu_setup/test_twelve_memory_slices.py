@@ -39,7 +39,10 @@ def test_instances_are_created_beyond_the_eighth_memory_slice(setup: Daemon, cli
     client.release(A)
     large = client.ensure_instance(B, gpu, profile_id=TWO_G, start=6)
 
-    assert [(one.profile, one.slices) for one in (small, large)] == [("1g.24gb", range(9, 12)), ("2g.48gb", range(6, 12))]
+    assert [(placement.profile, placement.slices) for placement in (small, large)] == [
+        ("1g.24gb", range(9, 12)),
+        ("2g.48gb", range(6, 12)),
+    ]
     assert driver.placements(gpu) == [(ONE_G_GFX, 3), (TWO_G, 6)]
 
 
@@ -49,7 +52,7 @@ async def test_device_with_all_memory_slices_is_published_beside_another_gpu(ben
     await bench.start()
     await server.until(lambda: server.watches == 1)
 
-    counter_sets, *others = (one["spec"] for one in server.slices)
-    memory = {device["name"]: device["capacity"]["memory"]["value"] for one in others for device in one["devices"]}
-    assert [len(one["counters"]) for one in counter_sets["sharedCounters"]] == [8, 12]
+    counter_sets, *others = (resource_slice["spec"] for resource_slice in server.slices)
+    memory = {device["name"]: device["capacity"]["memory"]["value"] for spec in others for device in spec["devices"]}
+    assert [len(counter_set["counters"]) for counter_set in counter_sets["sharedCounters"]] == [8, 12]
     assert memory == {"vgpu-0": "97250Mi", "gpu-0": "97887Mi", "gpu-1-mig-0-0-12": "95Gi"}

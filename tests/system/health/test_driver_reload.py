@@ -116,7 +116,7 @@ async def until_tainted(bench: DraBench, uuid: str) -> None:
     await polling.until(holds)
 
 
-async def test_a_wait_that_hangs_in_the_old_session_keeps_nobody_from_the_new_one(bench: DraBench) -> None:
+async def test_wait_that_hangs_in_the_old_session_does_not_block_the_new_session(bench: DraBench) -> None:
     await bench.dra.set_timers({timers.NVML_SESSION_END: 0.05})
     bench.node.hang("nvmlEventSetWait_v2")
 

@@ -116,7 +116,7 @@ async def test_what_needs_a_reset_stays_where_the_driver_cannot_say_that_there_w
     await polling.until(_more_than(bench, looks + 10))
     assert (await gpu(bench, GPU2))["taints"] == ["manager.nvidia.com/xid=109:NoSchedule"]
 
-    # docs/operate/gpu-health.md says so to whoever has reset the GPU.
+    # docs/operate/gpu-health.md recommends this after a GPU reset.
     bench.dra.stop()
     file = bench.node.manager_dir / "health.json"
     stored = json.loads(file.read_bytes())
@@ -198,7 +198,7 @@ async def test_a_gpu_that_tells_no_events_is_said_to_be_unmonitored(bench: DraBe
     await until_tainted(bench, "unmonitored=:None")
 
 
-async def test_a_broken_health_file_is_counted_and_begun_anew(bench: DraBench) -> None:
+async def test_corrupt_health_file_is_counted_and_recreated(bench: DraBench) -> None:
     bench.node.inject_event(GPU2, XID, 79)
     await until_tainted(bench, "xid=79:NoSchedule")
     bench.node.heal()

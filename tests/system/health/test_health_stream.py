@@ -26,7 +26,7 @@ def poll_s() -> str:
 
 @pytest.fixture(params=["1.36", "1.37"])
 async def kubelet(idle_bench: DraBench, poll_s: str, request: pytest.FixtureRequest) -> AsyncIterator[Kubelet]:
-    """A kubelet that dra-plugin has told of its devices, in each version of the service. All are well."""
+    """Yields a kubelet that has received dra-plugin's devices, in each version of the service. All are healthy."""
     idle_bench.dra.timers[timers.DRAIN] = timers.NEVER_S
     idle_bench.dra.environment |= {"VGPU_GPU_POLL": poll_s, "VGPU_NODE_NAME": "node-a"}
     async with make_kubelet(idle_bench.node, release=request.param) as kubelet:

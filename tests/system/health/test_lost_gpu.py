@@ -1,4 +1,4 @@
-"""Claims on a GPU that NVML has lost are refused by name. All other claims go on, also after a restart of dra-plugin."""
+"""Claims on a GPU that NVML has lost are rejected by name. All other claims keep working, even after dra-plugin restarts."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ async def until_lost(bench: DraBench, uuid: str) -> None:
 
 @pytest.fixture
 async def lost_uuid(bench: DraBench) -> str:
-    """Both claims are prepared; then the GPU of LOST is lost and dra-plugin is started anew."""
+    """Prepares both claims, then loses the GPU of LOST and restarts dra-plugin."""
     for manifest in (WELL, LOST):
         manifest.write(bench.claims)
     await bench.start()
@@ -48,7 +48,7 @@ async def test_claims_of_the_other_gpus_are_prepared_and_their_containers_start(
     assert (await bench.dra.metrics())["vgpu_dra_unreadable_gpus"] == 1
 
 
-async def test_claim_of_the_lost_gpu_is_refused_by_its_name(bench: DraBench, lost_uuid: str) -> None:
+async def test_claim_of_the_lost_gpu_is_rejected_by_its_name(bench: DraBench, lost_uuid: str) -> None:
     with pytest.raises(GRPCError, match=f"GPU {lost_uuid} of request gpu is no longer"):
         await bench.ensure(LOST, Container())
 

@@ -24,7 +24,7 @@ async def _prepare_with_a_bug(bench: DraBench) -> None:
 
 
 def _crash(bench: DraBench) -> None:
-    daemon = Daemon(**{one.name: getattr(bench.dra, one.name) for one in fields(Daemon)})
+    daemon = Daemon(**{field.name: getattr(bench.dra, field.name) for field in fields(Daemon)})
     daemon.name, daemon.program = "monitor", "raise KeyError('at the start')"
     daemon.start()
     daemon.process.wait()

@@ -23,7 +23,7 @@ def test_traceback_fails_the_test_that_caused_it_and_no_other(tmp_path: Path) ->
     cases = ElementTree.parse(results).iter("testcase")
     bug = Mentions("dra-plugin logged:", "prepare failed", "dra_service.py", "ZeroDivisionError: division by zero")
     crash = Mentions("monitor logged:", "Traceback (most recent call last):", "KeyError: 'at the start'")
-    assert {case.get("name"): [(one.tag, one.text) for one in case] for case in cases} == {
+    assert {case.get("name"): [(element.tag, element.text) for element in case] for case in cases} == {
         "test_unmarked": [("failure", bug)],
         "test_marked": [],
         "test_marked_for_another": [("failure", bug)],

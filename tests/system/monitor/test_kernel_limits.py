@@ -28,7 +28,7 @@ async def until_reported(monitor: Daemon, *expected: tuple[str, int | None, int,
 
     async def is_reported() -> bool:
         _, document = await monitor.answer("/usage")
-        parts[:] = [part for one in decode_usage(document.encode()).containers for part in one.parts]
+        parts[:] = [part for container in decode_usage(document.encode()).containers for part in container.parts]
         return tuple(summary(part) for part in parts if part.driver_memory_limit_state) == expected
 
     await polling.until(is_reported)

@@ -146,7 +146,7 @@ async def test_claims_are_shown_while_the_driver_hangs(bench: DraBench, monitor:
     await until_shown(monitor, lambda usage: usage.unknown == () and usage.containers[0].parts[0].memory_used_bytes == 3 * GIB)
 
 
-async def test_an_ill_gpu_is_ill_here_as_it_is_for_the_scheduler(bench: DraBench, monitor: Daemon) -> None:
+async def test_monitor_and_scheduler_agree_that_a_gpu_is_unhealthy(bench: DraBench, monitor: Daemon) -> None:
     await bench.start()
     monitor.start()
     await monitor.ready()
@@ -185,7 +185,8 @@ async def test_the_monitor_looks_into_containers_only_where_the_user_wants_it(be
     await monitor.ready()
 
     await until_shown(
-        monitor, lambda usage: [part.virtual_memory_used_bytes for one in usage.containers for part in one.parts] == [1 << 20]
+        monitor,
+        lambda usage: [part.virtual_memory_used_bytes for container in usage.containers for part in container.parts] == [1 << 20],
     )
 
 

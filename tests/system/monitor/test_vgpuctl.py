@@ -114,7 +114,7 @@ async def test_top_tells_who_has_a_gpu_whatever_is_down(bench: DraBench, monitor
 
     await polling.until(is_known)
     waiting = (await top(bench.node))[5]
-    assert [(one["claim"], one["pods"], one["memory_bytes"]) for one in waiting["holders"]] == [("half", [], 8 * GIB)]
+    assert [(holder["claim"], holder["pods"], holder["memory_bytes"]) for holder in waiting["holders"]] == [("half", [], 8 * GIB)]
 
     await bench.ensure(claim, train)
     bench.run(train)
@@ -123,7 +123,7 @@ async def test_top_tells_who_has_a_gpu_whatever_is_down(bench: DraBench, monitor
     )
 
     async def is_used() -> bool:
-        return [one["memory_used_bytes"] for one in (await top(bench.node))[5]["holders"]] == [3 * GIB]
+        return [holder["memory_used_bytes"] for holder in (await top(bench.node))[5]["holders"]] == [3 * GIB]
 
     await polling.until(is_used)
     assert "enforced   8.0 GiB  50 %" in await describe(bench.node, "two-workers-0")
@@ -132,4 +132,6 @@ async def test_top_tells_who_has_a_gpu_whatever_is_down(bench: DraBench, monitor
 
     (held,) = (await top(bench.node)).values()
     assert (held["number"], held["memory_bytes"]) == (5, 0)
-    assert [(one["claim"], one["pods"], one["memory_bytes"]) for one in held["holders"]] == [("half", ["two-workers-0"], 8 * GIB)]
+    assert [(holder["claim"], holder["pods"], holder["memory_bytes"]) for holder in held["holders"]] == [
+        ("half", ["two-workers-0"], 8 * GIB)
+    ]

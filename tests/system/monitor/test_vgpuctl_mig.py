@@ -37,8 +37,8 @@ async def top(bench: DraBench) -> list[str]:
 async def test_top_shows_instances_and_admin_access(mig: MigBench, server: ApiServer, monitor: Daemon) -> None:
     bench, dcgm = mig.bench, Manifest(name="dcgm", shares=(whole("gpus", "admin", has_admin_access=True),))
     claim = Manifest(name="small", shares=(whole("gpu", "gpu-1-mig-9-4-4"),))
-    for one in (dcgm, claim):
-        server.claims.put(one.document())
+    for manifest in (dcgm, claim):
+        server.claims.put(manifest.document())
     bench.dra.environment["VGPU_ADMIN_DEVICE"] = "true"
     monitor.environment |= gpu_setup.peer_environment(bench.node)
     await mig.start()

@@ -114,8 +114,8 @@ def allocate_resource(mode: Mode, bench: DraBench, uuid: str) -> Object:
     assert bench.kubelet
     held = {POD: f"{uuid}::0", "other": f"{uuid}::1"} if mode.is_replica else {POD: uuid}
     bench.kubelet.pod_resources.allocatable = {mode.resource: tuple(held.values()), "example.com/nic": ("eth1",)}
-    for name, one in held.items():
-        pod = KubeletPod(namespace=NAMESPACE, name=name, containers={"main": ()}, plugin_devices={mode.resource: (one,)})
+    for name, held_claim in held.items():
+        pod = KubeletPod(namespace=NAMESPACE, name=name, containers={"main": ()}, plugin_devices={mode.resource: (held_claim,)})
         bench.kubelet.pod_resources.note(pod)
     node = {"metadata": {"name": "node-a"}, "status": {"allocatable": {mode.resource: "4"}}}
     return {"resourceclaims": [], "nodes": [node], "pods": [pod_of(name, mode) for name in held]}
@@ -139,7 +139,7 @@ async def usage_document(monitor: Daemon) -> str:
         usage = decode_usage(documents[-1].encode())
         is_read = len(usage.gpus) == 8 and usage.gpus[5].memory_given_bytes is not None and not usage.unknown
         is_read = is_read and usage.gpus[5].advertised_devices is not None
-        return is_read and any(part.processes for one in usage.containers for part in one.parts)
+        return is_read and any(part.processes for container in usage.containers for part in container.parts)
 
     await polling.until(is_complete)
     return documents[-1]
@@ -172,7 +172,7 @@ def check_cluster(mode: Mode, terminal: Terminal) -> None:
         api.namespace = NAMESPACE
         cluster = check_views(mode, ApiSource(api))
         counts = [] if mode.device else [(mode.resource, 2 if mode.is_replica else 3)]
-        assert [(one.resource, one.free) for one in cluster.classic] == counts
+        assert [(resource.resource, resource.free) for resource in cluster.classic] == counts
         assert cluster.gpus[0].has_room == bool(mode.device or mode.has_dra)  # device-plugin advertises only GPU 5
         assert POD.encode() in dict(collect(api, ""))["pods.json"]
         if not mode.device.startswith("vgpu-"):
@@ -183,10 +183,10 @@ def check_cluster(mode: Mode, terminal: Terminal) -> None:
 def check_views(mode: Mode, source: GpuSource) -> Cluster:
     cluster, _ = source.add_use(source.read(), ["node-a"])
     gpu = cluster.gpus[5]
-    assert [one.number for one in cluster.gpus] == [0, 1, 2, 3, 4, 5, 6, 7]
+    assert [gpu.number for gpu in cluster.gpus] == [0, 1, 2, 3, 4, 5, 6, 7]
     assert (gpu.given_bytes >> 20, gpu.given_percent) == mode.allocated
     assert gpu.has_room == (mode.allocated[1] < 100)
-    assert [one.memory_used_bytes for one in gpu.holders if one.pods == (POD,)] == [1 << 30]
+    assert [holder.memory_used_bytes for holder in gpu.holders if holder.pods == (POD,)] == [1 << 30]
     assert f"{mode.allocated[1]} % {NAMESPACE}/{POD}" in printed(top(Namespace(), source))
     for reference in ("node/node-a", "node-a/5", GPU5, f"pod/{POD}"):
         assert f"node-a 5 {NAMESPACE}/{POD}" in printed(who(Namespace(gpu=reference), source))

@@ -47,7 +47,7 @@ async def outcome(bench: DraBench, name: str) -> float:
     return (await bench.dra.metrics()).get(f'{COUNTED}{{outcome="{name}"}}', 0)
 
 
-async def test_copied_grant_is_refused_on_kubelets_word_and_its_holder_is_not(bench: DraBench) -> None:
+async def test_kubelets_listing_rejects_a_copied_grant_and_confirms_its_holder(bench: DraBench) -> None:
     await start(bench)
     tell(bench, thief=KubeletPod(namespace="research", name="thief", containers={"main": ("theft",)}))
 
@@ -61,7 +61,7 @@ async def test_copied_grant_is_refused_on_kubelets_word_and_its_holder_is_not(be
     assert (await outcome(bench, "refused"), await outcome(bench, "confirmed")) == (1, 1)
 
 
-async def test_container_without_any_claim_is_refused_on_kubelets_word(bench: DraBench) -> None:
+async def test_kubelets_listing_rejects_a_container_without_any_claim(bench: DraBench) -> None:
     await start(bench)
     tell(bench, thief=KubeletPod(namespace="research", name="thief", containers={"main": ()}))
 

@@ -1,6 +1,6 @@
-"""Every refusal of EnsurePartition: its status, and words that name the container or field, the value found and those allowed.
+"""Every rejection of EnsurePartition: its status, and a message with the container or field, the value and those allowed.
 
-A refused call changes nothing, and its message contains no grant's secret.
+A rejected call changes nothing, and its message contains no grant's secret.
 """
 
 from __future__ import annotations
@@ -157,7 +157,7 @@ ENSURE: tuple[tuple[str, Manifest, Change, Status, tuple[str, ...]], ...] = (
 
 
 @pytest.mark.parametrize(("claim", "change", "status", "words"), [r[1:] for r in ENSURE], ids=[r[0] for r in ENSURE])
-async def test_container_that_may_not_have_its_partition_is_refused_in_words(
+async def test_container_not_entitled_to_its_partition_is_rejected_with_an_explanation(
     bench: DraBench, claim: Manifest, change: Change, status: Status, words: tuple[str, ...]
 ) -> None:
     shown = bench.shown(claim, NEW)
@@ -178,7 +178,7 @@ async def test_container_that_may_not_have_its_partition_is_refused_in_words(
     assert trees.stamps(*bench.roots) == before
 
 
-async def test_refusals_took_nothing_from_the_claim(bench: DraBench) -> None:
+async def test_rejections_leave_the_claim_intact(bench: DraBench) -> None:
     answer = await bench.ensure(FREE, NEW)
 
     assert answer.claim_uid == FREE.uid

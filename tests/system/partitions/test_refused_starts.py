@@ -1,4 +1,4 @@
-"""Every refusal of RecordStart, ReleasePartition and RecordPids: its status and words. A refused call changes nothing."""
+"""Every rejection of RecordStart, ReleasePartition and RecordPids: its status and message. A rejected call changes nothing."""
 
 from __future__ import annotations
 
@@ -157,7 +157,7 @@ REFUSED: tuple[tuple[str, Arrange, Call, Status, tuple[str, ...]], ...] = (
 
 
 @pytest.mark.parametrize(("arrange", "call", "status", "words"), [r[1:] for r in REFUSED], ids=[r[0] for r in REFUSED])
-async def test_call_that_its_container_has_no_right_to_is_refused_in_words(
+async def test_call_not_permitted_for_its_container_is_rejected_with_an_explanation(
     bench: DraBench, arrange: Arrange, call: Call, status: Status, words: tuple[str, ...]
 ) -> None:
     arrange(bench)
@@ -183,7 +183,7 @@ async def test_release_of_an_unknown_id_succeeds(bench: DraBench) -> None:
     assert trees.stamps(*bench.roots) == before
 
 
-async def test_holder_goes_on_after_all_refusals(bench: DraBench) -> None:
+async def test_holder_still_works_after_all_rejections(bench: DraBench) -> None:
     await bench.record_start(HOLDER)
 
     assert await bench.record_pids(HELD, HOLDER, HOLDER.pid, 5) is True

@@ -27,7 +27,7 @@ async def test_gates_are_shown_to_people_and_to_a_monitoring(idle_bench: DraBenc
     }
 
 
-async def test_without_shares_prepared_claims_go_on_and_new_ones_are_refused(bench: DraBench) -> None:
+async def test_with_shares_disabled_prepared_claims_keep_working_and_new_ones_are_rejected(bench: DraBench) -> None:
     for manifest in (OLD, NEW, WHOLE):
         manifest.write(bench.claims)
     await bench.start()

@@ -147,7 +147,7 @@ async def test_spoilt_binding_quarantines_its_claim_and_its_directory_is_not_tou
 
     await prepared.start()
 
-    # A container may have its directory mounted; who it is can no longer be known, so nobody else may have its GPU either.
+    # A container may have its directory mounted. It can no longer be identified, so no other claim may have its GPU.
     assert trees.stamps(partition, prepared.claim_dir(TWO)) == before
     claims = await prepared.dra.debug("claims")
     assert claims[ONE.uid]["state"] == "quarantined"

@@ -54,7 +54,7 @@ async def test_no_claim_is_lost_and_kubelet_always_finds_the_driver_while_pods_s
 
     assert min(load.result() for load in loads) > 0
     # Only calls that a killed process was just answering.
-    assert [str(one) for one in failed if end is signal.SIGTERM or not isinstance(one, CallFailed)] == []
+    assert [str(error) for error in failed if end is signal.SIGTERM or not isinstance(error, CallFailed)] == []
     await bench.until_trash_is_empty()
     assert bench.picture() == before
     assert trees.stamps(bench.claim_dir(_LASTING)) == lasting

@@ -24,5 +24,5 @@ async def test_services_stop_without_waiting_for_a_prepared_claim(bench: DraBenc
     code = await asyncio.to_thread(bench.dra.stop)
 
     assert (code, bench.claim_dir(half_a_gpu()).exists()) == (0, True)
-    gave_up = [one for one in bench.dra.entries() if one["event"] == "not waiting for pods to leave for a driver upgrade"]
+    gave_up = [entry for entry in bench.dra.entries() if entry["event"] == "not waiting for pods to leave for a driver upgrade"]
     assert len(gave_up) == (2 if failures else 0)

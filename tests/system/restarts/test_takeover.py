@@ -1,4 +1,4 @@
-"""Two dra-plugins on one node, and the sockets by which kubelet finds the one in charge."""
+"""Two dra-plugins on one node, and the sockets by which kubelet finds the active one."""
 
 from __future__ import annotations
 
@@ -197,7 +197,7 @@ async def test_waiting_instance_ends_at_once_on_sigterm(bench: DraBench) -> None
     assert len(bench.kubelet.connected_endpoints(DRIVER)) == 1
 
 
-async def test_registration_is_made_anew_when_its_socket_is_removed(bench: DraBench) -> None:
+async def test_registration_is_recreated_when_its_socket_is_removed(bench: DraBench) -> None:
     CLAIM.write(bench.claims)
     await bench.start()
     assert bench.kubelet is not None
@@ -209,7 +209,7 @@ async def test_registration_is_made_anew_when_its_socket_is_removed(bench: DraBe
     await bench.prepare(CLAIM)
 
 
-async def test_service_socket_is_made_anew_when_it_is_removed(bench: DraBench) -> None:
+async def test_service_socket_is_recreated_when_it_is_removed(bench: DraBench) -> None:
     CLAIM.write(bench.claims)
     await bench.start()
     assert bench.kubelet is not None

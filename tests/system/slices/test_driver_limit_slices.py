@@ -17,7 +17,7 @@ def driver(bench, native, tmp_path):
 
 
 def devices(server):
-    return {device["name"]: device for one in server.slices for device in one["spec"].get("devices", ())}
+    return {device["name"]: device for resource_slice in server.slices for device in resource_slice["spec"].get("devices", ())}
 
 
 async def until_shares(server, *expected):
@@ -29,7 +29,7 @@ async def until_shares(server, *expected):
 
     def is_published():
         found = devices(server)
-        return all(f"vgpu-{n}" in found and shown(found[f"vgpu-{n}"]) == one for n, one in enumerate(expected))
+        return all(f"vgpu-{n}" in found and shown(found[f"vgpu-{n}"]) == wanted for n, wanted in enumerate(expected))
 
     await server.until(is_published)
 

@@ -39,8 +39,16 @@ async def test_shares_are_published_without_the_reserve_and_not_for_unified_memo
     await bench.start()
     await server.until(lambda: server.watches == 1)
 
-    memory = {device["name"]: device["capacity"]["memory"] for one in server.slices[1:3] for device in one["spec"]["devices"]}
-    assert {name: one["value"] for name, one in memory.items()} == {"vgpu-0": "81000Mi", "gpu-0": "81559Mi", "gpu-1": "0"}
+    memory = {
+        device["name"]: device["capacity"]["memory"]
+        for resource_slice in server.slices[1:3]
+        for device in resource_slice["spec"]["devices"]
+    }
+    assert {name: capacity["value"] for name, capacity in memory.items()} == {
+        "vgpu-0": "81000Mi",
+        "gpu-0": "81559Mi",
+        "gpu-1": "0",
+    }
     policy = memory["vgpu-0"]["requestPolicy"]
     assert (policy["default"], policy["validRange"]["max"]) == ("81000Mi", "81000Mi")
 

@@ -38,7 +38,7 @@ async def stop(bench: DraBench, server: ApiServer) -> None:
 
 def taints(server: ApiServer) -> dict[str, list[dict[str, Any]]]:
     """The taints of each device that has any, without their times, which the API server sets."""
-    devices = [device for one in server.slices for device in one["spec"].get("devices", [])]
+    devices = [device for resource_slice in server.slices for device in resource_slice["spec"].get("devices", [])]
     return {
         device["name"]: [{k: v for k, v in taint.items() if k != "timeAdded"} for taint in device["taints"]]
         for device in devices

@@ -19,8 +19,8 @@ _TAINT = "manager.nvidia.com/limits-not-kept"
 
 
 def tainted(server: ApiServer) -> list[str]:
-    """The devices that the scheduler does not give away, because their limits would not hold."""
-    devices = [device for one in server.slices for device in one["spec"].get("devices", [])]
+    """Returns the devices that the scheduler does not allocate, because their limits could not be enforced."""
+    devices = [device for resource_slice in server.slices for device in resource_slice["spec"].get("devices", [])]
     return sorted(device["name"] for device in devices if _TAINT in [taint["key"] for taint in device.get("taints", [])])
 
 
@@ -67,7 +67,7 @@ async def test_pool_of_whole_gpus_reports_no_missing_library(idle_bench: DraBenc
     await server.until(lambda: server.slices != [])
 
     def reasons() -> list[str]:
-        return [one["reason"] for one in server.events.of("Node")]
+        return [event["reason"] for event in server.events.of("Node")]
 
     # Events are written in order, so one about the library would precede this one.
     server.nodes.label("manager.nvidia.com/dra-plugin.config", "unknown")
@@ -113,8 +113,10 @@ async def test_each_build_with_defects_serves_shares_and_is_reported_once(idle_b
     await install(defective, "graph-unlimited", "fatal-sighup")
     await install(b"")
 
-    await server.until(lambda: "VgpuLimitsNotKept" in [one["reason"] for one in server.events.of("Node")])
-    assert [(one["count"], one["message"]) for one in server.events.of("Node") if one["reason"] == "VgpuLibraryDefects"] == [
+    await server.until(lambda: "VgpuLimitsNotKept" in [event["reason"] for event in server.events.of("Node")])
+    assert [
+        (event["count"], event["message"]) for event in server.events.of("Node") if event["reason"] == "VgpuLibraryDefects"
+    ] == [
         (
             1,
             f"The enforcement library (sha256:{digest[:12]}) has known defects: graph-unlimited, fatal-sighup. Shares stay "

@@ -34,7 +34,7 @@ def slice_of(driver: str, uuid: str) -> dict[str, Any]:
 
 def tainted(server: ApiServer) -> dict[str, str]:
     """The taint of each device that another stack offers too, as `value:effect`."""
-    devices = [device for one in server.slices for device in one["spec"].get("devices", [])]
+    devices = [device for resource_slice in server.slices for device in resource_slice["spec"].get("devices", [])]
     return {
         device["name"]: f"{taint['value']}:{taint['effect']}"
         for device in devices
@@ -87,7 +87,7 @@ async def test_the_gpus_of_device_plugin_are_offered_to_no_claim(idle_bench: Dra
 
 
 async def test_a_gpu_stays_with_its_pod_also_while_kubelet_has_no_time_to_tell(bench: DraBench, server: ApiServer) -> None:
-    """The device plugin is gone, and the pod still runs. kubelet answers a hundred questions a second, and refuses the others."""
+    """The device plugin is gone, and the pod still runs. kubelet answers a hundred requests a second, and rejects the others."""
     assert bench.kubelet is not None
     devices = {"nvidia.com/gpu": (GPU5,)}
     bench.kubelet.pod_resources.note(KubeletPod(namespace="a", name="a", containers={"train": ()}, plugin_devices=devices))

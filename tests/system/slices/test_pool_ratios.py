@@ -32,11 +32,11 @@ async def until_published(server: ApiServer, *expected: tuple[str, int, str]) ->
     def is_published() -> bool:
         found = {
             d["name"]: (d["capacity"]["memory"]["value"], d["attributes"]["memoryRatio"]["int"], d["capacity"]["cores"]["value"])
-            for one in server.slices
-            for d in one["spec"].get("devices", ())
+            for resource_slice in server.slices
+            for d in resource_slice["spec"].get("devices", ())
             if d["name"].startswith("vgpu-")
         }
-        return all(found.get(f"vgpu-{minor}") == one for minor, one in enumerate(expected))
+        return all(found.get(f"vgpu-{minor}") == wanted for minor, wanted in enumerate(expected))
 
     await server.until(is_published)
 

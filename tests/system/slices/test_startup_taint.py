@@ -34,7 +34,7 @@ def server(idle_bench: DraBench, server: ApiServer) -> ApiServer:
 
 async def until_kept(server: ApiServer, reason: str) -> None:
     def is_reported() -> bool:
-        return any(one["reason"] == "VgpuStartupTaintKept" and reason in one["message"] for one in server.events.of("Node"))
+        return any(event["reason"] == "VgpuStartupTaintKept" and reason in event["message"] for event in server.events.of("Node"))
 
     await server.until(is_reported)
     assert STARTUP in server.nodes.taints
@@ -66,7 +66,7 @@ async def test_taint_stays_until_every_service_of_a_share_is_there(idle_bench: D
             await asyncio.to_thread(registry.connect, str(bench.node.run_dir / "registrations/listen.sock"))
             await polling.until(is_removed)
 
-    await server.until(lambda: "VgpuStartupTaintRemoved" in [one["reason"] for one in server.events.of("Node")])
+    await server.until(lambda: "VgpuStartupTaintRemoved" in [event["reason"] for event in server.events.of("Node")])
     assert server.count("patch node") == 1
 
 
@@ -157,7 +157,7 @@ async def test_taint_that_another_client_adds_during_the_removal_stays(bench: Dr
     await until_removed(server)
 
     assert server.nodes.taints == [OTHER]
-    assert [one.status for one in server.requests if one.verb == "patch node"] == [409, 200]
+    assert [request.status for request in server.requests if request.verb == "patch node"] == [409, 200]
 
 
 async def test_taint_that_is_set_later_is_removed_with_any_value_and_effect(bench: DraBench, server: ApiServer) -> None:

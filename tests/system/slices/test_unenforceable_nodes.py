@@ -24,12 +24,12 @@ WHOLE = Manifest(name="whole", shares=(whole("all", "gpu-2"),))
 
 
 def tainted(server: ApiServer) -> list[str]:
-    devices = [device for one in server.slices for device in one["spec"].get("devices", [])]
+    devices = [device for resource_slice in server.slices for device in resource_slice["spec"].get("devices", [])]
     return sorted(d["name"] for d in devices if "manager.nvidia.com/limits-not-kept" in [t["key"] for t in d.get("taints", [])])
 
 
 def notes(server: ApiServer) -> list[str]:
-    return [one["message"] for one in server.events.of("Node") if one["reason"] == "VgpuLimitsNotKept"]
+    return [event["message"] for event in server.events.of("Node") if event["reason"] == "VgpuLimitsNotKept"]
 
 
 @contextmanager

@@ -27,12 +27,12 @@ def disk(idle_bench: DraBench, request: pytest.FixtureRequest) -> Iterator[Small
 
 
 def taints(server: ApiServer) -> dict[str, list[tuple[str, str, str]]]:
-    devices = [device for one in server.slices for device in one["spec"].get("devices", [])]
-    return {one["name"]: [(t["key"], t["value"], t["effect"]) for t in one.get("taints", [])] for one in devices}
+    devices = [device for resource_slice in server.slices for device in resource_slice["spec"].get("devices", [])]
+    return {device["name"]: [(t["key"], t["value"], t["effect"]) for t in device.get("taints", [])] for device in devices}
 
 
 def notes(server: ApiServer) -> list[str]:
-    return [one["message"] for one in server.events.of("Node") if one["reason"] == "VgpuDiskUnwritable"]
+    return [event["message"] for event in server.events.of("Node") if event["reason"] == "VgpuDiskUnwritable"]
 
 
 @pytest.mark.parametrize("of", ["blocks", "inodes"])
