@@ -44,7 +44,7 @@ def _write_package(folder: Path, package: str, app: str) -> None:
     ids=["signals allowed", "signals denied", "signals denied, import after the fork"],
 )
 def keeper(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
-    """The keeper of a service that says its PID and options."""
+    """Yields the supervisor of a service that prints its PID and options."""
     python, package = request.param
     _write_package(tmp_path, package, _SERVICE)
     environment = {**os.environ, "PYTHONPATH": str(tmp_path)}
@@ -70,7 +70,7 @@ def test_killed_service_is_started_again_with_its_options_and_the_log_says_so(ke
     assert (option, second[1]) == ("--fast", "--fast")
 
 
-def test_stopped_service_ends_in_its_own_way_and_the_keeper_in_the_same(keeper: subprocess.Popen[str]) -> None:
+def test_supervisor_exits_like_the_service_that_it_stopped(keeper: subprocess.Popen[str]) -> None:
     _line(keeper)
     keeper.terminate()
     assert (_line(keeper), keeper.wait(timeout=30)) == ("stopped", 3)
@@ -91,7 +91,7 @@ def test_service_that_is_killed_during_its_shutdown_resumes_it(tmp_path: Path) -
     assert (json.loads(restart)["reason"], resumed, keeper.returncode) == ("SIGKILL", "stopped", 0)
 
 
-def test_service_ends_with_its_keeper(keeper: subprocess.Popen[str]) -> None:
+def test_service_exits_with_its_supervisor(keeper: subprocess.Popen[str]) -> None:
     service = int(_line(keeper).split()[0])
     watched = syscalls.pidfd_open(service)
     keeper.kill()

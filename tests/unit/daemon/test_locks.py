@@ -106,7 +106,7 @@ async def test_lock_that_cannot_be_made_is_a_sentence(tmp_path: Path) -> None:
     assert str(refusal.value) == f"cannot open lock {tmp_path}/none/lock: No such file or directory"
 
 
-async def test_lock_that_is_a_link_is_refused(tmp_path: Path) -> None:
+async def test_lock_that_is_a_link_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "lock").symlink_to(tmp_path / "elsewhere")
 
     with pytest.raises(StartFailed, match="Too many levels of symbolic links"):

@@ -82,7 +82,7 @@ def test_a_path_of_107_bytes_passes_and_can_be_published_and_dialled(short_dir: 
         connect(path)
 
 
-def test_only_a_socket_that_nobody_serves_is_removed_as_dead(short_dir: Path) -> None:
+def test_only_a_socket_without_a_listener_is_removed_as_stale(short_dir: Path) -> None:
     alive, dead, file = short_dir / "alive.sock", short_dir / "dead.sock", short_dir / "file.sock"
     sockets.publish(dead, mode=0o600).close()
     file.touch()
@@ -111,7 +111,7 @@ def test_missing_directory_is_a_sentence(short_dir: Path) -> None:
     assert str(refusal.value) == f"cannot publish socket {short_dir}/none/s.sock: No such file or directory"
 
 
-def test_refused_publication_leaves_nothing(short_dir: Path) -> None:
+def test_rejected_publication_leaves_nothing(short_dir: Path) -> None:
     (short_dir / "s.sock").mkdir()
 
     with pytest.raises(StartFailed, match="Is a directory"):

@@ -1,4 +1,4 @@
-"""Calls to a peer that is away, hangs, refuses or was restarted."""
+"""Calls to a peer that is unavailable, hangs, rejects them or was restarted."""
 
 from __future__ import annotations
 
@@ -64,12 +64,12 @@ async def test_answer_of_the_peer_is_returned(serving: Serving, peer: PeerSocket
         assert (await ask(peer)).changed is True
 
 
-async def test_peer_that_is_away_is_not_ready_at_once(peer: PeerSocket, socket_path: Path) -> None:
+async def test_unavailable_peer_raises_not_ready_immediately(peer: PeerSocket, socket_path: Path) -> None:
     async with asyncio.timeout(2):
         assert await refusal(peer, deadline_s=60) == f"dra-plugin is unavailable: No such file or directory ({socket_path})"
 
 
-async def test_socket_that_nobody_serves_is_not_ready_at_once(peer: PeerSocket, socket_path: Path) -> None:
+async def test_socket_without_a_listener_raises_not_ready_immediately(peer: PeerSocket, socket_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as dead:
         dead.bind(str(socket_path))
 
@@ -242,7 +242,7 @@ async def test_operation_id_goes_along(serving: Serving, peer: PeerSocket, known
         (errors.VgpuError("else"), PeerFailed),
     ],
 )
-async def test_refusal_of_the_peer_is_the_error_it_raised_with_its_sentence(
+async def test_peers_rejection_is_raised_as_the_same_error_with_its_message(
     serving: Serving, peer: PeerSocket, raised: errors.VgpuError, kind: type[errors.VgpuError]
 ) -> None:
     async def refuse(_: Request) -> Response:

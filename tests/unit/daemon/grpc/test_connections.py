@@ -127,7 +127,7 @@ async def test_an_ignored_socket_is_closed_and_its_connections_stay(short_dir: P
                 await asyncio.open_unix_connection(short_dir / "leaving")
 
 
-async def test_calls_beyond_a_groups_part_are_refused_unprocessed_until_one_ends(short_dir: Path) -> None:
+async def test_calls_beyond_a_groups_limit_are_rejected_unprocessed_until_one_finishes(short_dir: Path) -> None:
     service = Holding()
     server = GrpcServer([service], name="test", limits=PeerLimits(streams=ConcurrencyLimit(of_all=256, of_group=2)))
     server.listen(sockets.publish(short_dir / "s", mode=0o600))

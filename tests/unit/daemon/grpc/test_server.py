@@ -150,14 +150,14 @@ async def test_fault_of_ours_is_internal_with_the_operation_and_nothing_else(ser
 # Requests
 
 
-async def test_call_without_a_message_is_refused(serving: Serving, socket_path: Path) -> None:
+async def test_call_without_a_message_is_rejected(serving: Serving, socket_path: Path) -> None:
     async with serving():
         headers = await reply_headers(socket_path, garbage.call(ROUTE, b""))
 
     assert (headers["grpc-status"], headers["grpc-message"]) == ("3", "the call carries no request message")
 
 
-async def test_request_that_never_ends_is_refused_after_a_while(serving: Serving, socket_path: Path) -> None:
+async def test_request_that_never_completes_is_rejected_after_a_timeout(serving: Serving, socket_path: Path) -> None:
     without_its_last_frame = garbage.call(ROUTE, b"")[:-9]
 
     async with serving(limits=PeerLimits(receive_s=0.05)):
@@ -167,7 +167,7 @@ async def test_request_that_never_ends_is_refused_after_a_while(serving: Serving
 
 
 @pytest.mark.parametrize("raw", [b"\x0a\xff", b"\x0a\x02\xff\xfe", b"\x09ab"], ids=["cut off", "no text", "other wire type"])
-async def test_message_that_is_no_protobuf_is_refused(serving: Serving, socket_path: Path, raw: bytes) -> None:
+async def test_invalid_protobuf_message_is_rejected(serving: Serving, socket_path: Path, raw: bytes) -> None:
     async with serving():
         headers = await reply_headers(socket_path, garbage.call(ROUTE, garbage.message(raw)))
 
@@ -327,7 +327,7 @@ def bent(raw: bytes, dice: random.Random) -> bytes:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_garbage_hurts_nobody_else_and_leaves_nothing(serving: Serving, socket_path: Path, kind: str) -> None:
+async def test_garbage_affects_no_other_client_and_leaks_nothing(serving: Serving, socket_path: Path, kind: str) -> None:
     """500 connections of each kind, 20 at a time; a client that was connected before is served in between and after."""
     dice = random.Random(f"seed of {kind}")
     limits = PeerLimits(max_message_bytes=2000, receive_s=5)

@@ -296,7 +296,7 @@ async def test_an_address_that_asks_without_end_waits_and_another_is_answered(pr
         writer.write(REQUEST)
 
         assert await asyncio.wait_for(reader.readline(), 10) == b"HTTP/1.1 200 OK\r\n"
-        answers = [bytes(one._buffer).count(b"200 OK") for one in asking]  # type: ignore[attr-defined]  # what has come so far
+        answers = [bytes(reader._buffer).count(b"200 OK") for reader in asking]  # type: ignore[attr-defined]  # what has come so far
         assert sum(answers) < 40 * 50 / 2
 
 
@@ -339,7 +339,7 @@ async def test_a_waiting_probe_gets_its_response_when_its_connection_is_evicted(
         assert (await reader.read()).count(b"200 OK") == 1
 
 
-async def test_metrics_are_made_once_a_second_whoever_asks(process: Process, short_dir: Path) -> None:
+async def test_metrics_are_rendered_once_a_second_for_all_clients(process: Process, short_dir: Path) -> None:
     made = Gauge("vgpu_x_looks", "Looks", registry=process.metrics)
     made.set_function(iter(range(100)).__next__)
     port = await free_port()

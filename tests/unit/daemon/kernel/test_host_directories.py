@@ -65,7 +65,7 @@ def test_a_directory_that_is_not_needed_now_may_go() -> None:
 
 
 def test_a_new_mount_at_the_same_place_is_no_fault() -> None:
-    """As when this process runs on the host itself, and somebody mounts something there."""
+    """As when this process runs on the host itself, and another process mounts something there."""
     mounts = Mounts(AT_START)
     directories = HostDirectories(lambda: (CDI,), mounts=mounts)
 

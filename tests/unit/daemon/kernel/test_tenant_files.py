@@ -23,7 +23,7 @@ def test_regular_file_is_opened_to_be_read(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("make", [os.mkfifo, os.mkdir, lambda path: os.symlink("other", path)])
-def test_anything_else_is_refused_and_not_opened(tmp_path: Path, make: Callable[[Path], None]) -> None:
+def test_other_file_types_are_rejected_without_being_opened(tmp_path: Path, make: Callable[[Path], None]) -> None:
     (tmp_path / "other").touch()
     make(tmp_path / "file")
 
