@@ -61,7 +61,7 @@ def test_correct_library_passes_beside_an_idle_x_server_and_leaves_no_trace(node
     outcome = run_with_library(node, native)
 
     assert (outcome.code, outcome.not_passed) == (0, {}), outcome.output
-    assert sum(one["name"].startswith("route-") for one in outcome.report["checks"]) == 11
+    assert sum(check["name"].startswith("route-") for check in outcome.report["checks"]) == 11
     assert outcome.last_line == "Passed (35 pass). The memory limit held. The compute limit held."
     assert outcome.message("compute") == "cuLaunchKernel ran at 30 % of the unlimited rate with cores: 30"
     assert re.sub(r"\d+\.\d", "N", outcome.message("overhead")) == (
@@ -75,7 +75,7 @@ def test_correct_library_passes_beside_an_idle_x_server_and_leaves_no_trace(node
         f'"{socket.gethostname()}"',
         *(gpu[key][-12:] for gpu in gpus_of(node) for key in ("uuid", "serial")),
     ]
-    assert [one for one in private if one in outcome.file.read_text() + outcome.output] == []
+    assert [secret for secret in private if secret in outcome.file.read_text() + outcome.output] == []
     assert os.listdir(node.run_dir) == []
 
 
