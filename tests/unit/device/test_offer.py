@@ -30,7 +30,9 @@ def offer_of(*resources: Resource) -> Advertisement:
 
 
 def unhealthy(offer: Advertisement, *unusable: GpuUuid | MigUuid) -> list[str]:
-    return [one.device_id for devices in offer.listing(unusable=unusable).values() for one in devices if not one.is_healthy]
+    return [
+        device.device_id for devices in offer.listing(unusable=unusable).values() for device in devices if not device.is_healthy
+    ]
 
 
 def test_unhealthy_mig_device_is_advertised_as_such_without_its_sibling() -> None:

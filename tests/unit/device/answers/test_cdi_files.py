@@ -42,7 +42,7 @@ def test_every_device_has_its_nodes_by_uuid_and_by_index() -> None:
     files = encode_files(MIG_INVENTORY, FILES)
 
     spec = parse_json(files[GPU_FILE].decode(), versions=KNOWN_TO_0_7)
-    nodes = {name: [one.path for one in edits.device_nodes] for name, edits in spec.devices.items()}
+    nodes = {name: [device_node.path for device_node in edits.device_nodes] for name, edits in spec.devices.items()}
     assert list(files) == [GPU_FILE]
     assert spec.kind == "k8s.device-plugin.nvidia.com/gpu"
     assert len(nodes) == 2 * (8 + 1)
@@ -53,8 +53,8 @@ def test_every_device_has_its_nodes_by_uuid_and_by_index() -> None:
 def test_every_device_comes_with_the_driver() -> None:
     spec = parse_json(encode_files(MIG_INVENTORY, FILES)[GPU_FILE].decode())
 
-    assert [one.path for one in spec.edits.device_nodes] == ["/dev/nvidiactl"]
-    assert [(one.host_path, one.container_path) for one in spec.edits.mounts] == [
+    assert [device_node.path for device_node in spec.edits.device_nodes] == ["/dev/nvidiactl"]
+    assert [(mount.host_path, mount.container_path) for mount in spec.edits.mounts] == [
         ("/driver/libcuda.so.550.90.07", "/usr/lib64/libcuda.so.1")
     ]
     assert spec.edits.env == ("NVIDIA_VISIBLE_DEVICES=void", "TRITON_LIBCUDA_PATH=/usr/lib64")
@@ -63,7 +63,7 @@ def test_every_device_comes_with_the_driver() -> None:
 def test_version_is_the_lowest_that_fits() -> None:
     document = json.loads(encode_files(MIG_INVENTORY, FILES)[GPU_FILE])
 
-    assert document["cdiVersion"] == "0.5.0"  # parse_json refuses a lower one
+    assert document["cdiVersion"] == "0.5.0"  # parse_json rejects a lower one
 
 
 def test_a_device_without_its_nodes_is_left_out() -> None:
@@ -84,7 +84,7 @@ def test_index_of_a_lost_gpu_is_that_of_the_gpu_that_has_it_now() -> None:
 
     spec = parse_json(encode_files(inventory, FILES)[GPU_FILE].decode())
 
-    assert [one.path for one in spec.devices["2"].device_nodes] == ["/dev/nvidia3"]
+    assert [device_node.path for device_node in spec.devices["2"].device_nodes] == ["/dev/nvidia3"]
     assert list(spec.devices) == [gpu_uuid(2), "2", gpu_uuid(3)]
 
 
@@ -101,8 +101,8 @@ def test_each_other_class_has_a_file() -> None:
         ("k8s.device-plugin.nvidia.com-gds.json", "k8s.device-plugin.nvidia.com/gds", ["all"]),
     ]
     gds = specs["k8s.device-plugin.nvidia.com-gds.json"].devices["all"]
-    assert [one.path for one in gds.device_nodes] == ["/dev/nvidia-fs0", "/dev/nvidia-fs1"]
-    assert [one.container_path for one in gds.mounts] == ["/etc/cufile.json"]
+    assert [device_node.path for device_node in gds.device_nodes] == ["/dev/nvidia-fs0", "/dev/nvidia-fs1"]
+    assert [mount.container_path for mount in gds.mounts] == ["/etc/cufile.json"]
 
 
 def test_files_are_written_for_the_runtime_and_only_when_they_differ(tmp_path: Path) -> None:
@@ -118,7 +118,7 @@ def test_files_are_written_for_the_runtime_and_only_when_they_differ(tmp_path: P
     assert [path.name for path in directory.iterdir()] == [GPU_FILE]
 
 
-def test_a_file_that_somebody_changed_or_removed_is_written_again(tmp_path: Path) -> None:
+def test_changed_or_removed_file_is_rewritten(tmp_path: Path) -> None:
     files = encode_files(MIG_INVENTORY, FILES)
     for spoil in (lambda path: path.write_text("{}"), lambda path: path.unlink()):
         ensure_cdi_files(tmp_path, files)

@@ -1,4 +1,4 @@
-"""What a container gets, for each way of listing devices, and which questions are refused."""
+"""What a container gets, for each way of listing devices, and which requests are rejected."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def test_device_nodes_are_passed_where_the_settings_ask_each_once() -> None:
 
     found = answer(MIG.uuid, two.uuid, resource=replace(MIGS, devices=mig_devices(gpu)), files=files, passes_device_nodes=True)
 
-    assert [one.path for one in found.device_nodes] == [
+    assert [device_node.path for device_node in found.device_nodes] == [
         "/dev/nvidiactl",
         "/dev/nvidia-uvm",
         "/dev/nvidia-modeset",
@@ -204,7 +204,9 @@ def test_a_client_of_mps_gets_the_way_to_the_daemon_of_its_resource() -> None:
         ),
     ],
 )
-def test_questions_without_an_answer_are_refused(resource: Resource, ids: list[str], kind: type[VgpuError], reason: str) -> None:
+def test_requests_that_cannot_be_satisfied_are_rejected(
+    resource: Resource, ids: list[str], kind: type[VgpuError], reason: str
+) -> None:
     with pytest.raises(kind) as refused:
         answer(*ids, resource=resource)
 
@@ -212,7 +214,7 @@ def test_questions_without_an_answer_are_refused(resource: Resource, ids: list[s
 
 
 @pytest.mark.parametrize("settings", [{"list_strategies": (CDI_CRI,)}, {"passes_device_nodes": True}])
-def test_a_device_without_its_node_is_refused_where_the_answer_needs_it(settings: dict[str, Any]) -> None:
+def test_device_without_its_node_is_rejected_if_the_response_needs_the_node(settings: dict[str, Any]) -> None:
     no_gpu = replace(FILES, driver=replace(FILES.driver, node_by_gpu={}))
     no_caps = replace(FILES, driver=replace(FILES.driver, caps_by_mig={}))
 

@@ -58,7 +58,11 @@ async def test_allocate_response_has_everything_that_the_container_gets(channel:
     assert list(found.devices) == [
         api.DeviceSpec(container_path="/dev/nvidia0", host_path="/driver/dev/nvidia0", permissions="rw")
     ]
-    assert [one.name for one in found.cdi_devices] == list(found.annotations.values()) == ["k8s.device-plugin.nvidia.com/gpu=0"]
+    assert (
+        [device.name for device in found.cdi_devices]
+        == list(found.annotations.values())
+        == ["k8s.device-plugin.nvidia.com/gpu=0"]
+    )
 
 
 async def test_preferred_allocation_includes_the_required_device(channel: Channel) -> None:

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.usefixtures("virtual_time")
 GPU = "nvidia.com/gpu"
 
 
-async def test_a_socket_that_kubelet_removes_at_once_is_made_anew(short_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_socket_that_kubelet_removes_immediately_is_recreated(short_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """kubelet removes all sockets when it starts, also one that was made a moment ago."""
     rename, removed = os.rename, list[str]()
 

@@ -150,7 +150,7 @@ async def test_labels_that_cannot_be_written_are_a_fault_until_they_can(path: Pa
     assert [entry["event"] for entry in logs] == ["failed to write node labels", "node labels written"]
 
 
-async def test_an_api_server_that_refuses_is_asked_again(api: KubeApi, server: ApiServer) -> None:
+async def test_request_that_the_api_server_rejects_is_retried(api: KubeApi, server: ApiServer) -> None:
     server.fail_next("patch node", 403)
     running = Running(NodeLabels(api, NodeName("node-a")))
     await running.until(lambda: running.writer.fault is not None)

@@ -171,7 +171,7 @@ def test_a_process_of_another_container_is_never_killed(mps: MpsNode, monkeypatc
     os.kill(pid, signal.SIGKILL)
 
 
-def test_a_daemon_that_nobody_recorded_is_replaced(mps: MpsNode) -> None:
+def test_unrecorded_daemon_is_replaced(mps: MpsNode) -> None:
     mps.daemon().ensure(plan(0))
     first = mps.pid()
     paths.record(mps.root, GPU).write_text('{"nvidia.com/gpu": {"gp')

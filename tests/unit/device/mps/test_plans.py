@@ -43,6 +43,6 @@ def test_plans_are_read_as_they_were_written() -> None:
         b'{"nvidia.com/gpu": {"gpus": ["%s"], "memory_mib": ["1"], "thread_percent": 1}}' % UUID,
     ],
 )
-def test_anything_else_is_refused(raw: bytes) -> None:
+def test_invalid_plans_are_rejected(raw: bytes) -> None:
     with pytest.raises(VgpuError):
         decode_plans(raw)

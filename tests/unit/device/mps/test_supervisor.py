@@ -122,7 +122,7 @@ def test_a_daemon_that_has_served_for_a_minute_is_started_again_at_once(
     assert mps.pid()
 
 
-def test_daemons_go_on_while_nobody_can_read_the_plans(mps: MpsNode, supervisor: Supervisor, daemons: MpsDaemons) -> None:
+def test_daemons_keep_running_while_the_plans_are_unreadable(mps: MpsNode, supervisor: Supervisor, daemons: MpsDaemons) -> None:
     daemons.ensure([shared(device(0))])
     supervisor.poll()
 

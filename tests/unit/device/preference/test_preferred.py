@@ -36,10 +36,10 @@ def gpus_of(machine: Machine) -> Resource:
 def scores_of(machine: Machine) -> PairScores:
     return PairScores(
         by_pair={
-            frozenset((gpu_uuid(one), gpu_uuid(two))): pair_score(
-                machine.levels[one][two], nvlinks=machine.nvlinks.get((one, two), 0)
+            frozenset((gpu_uuid(first), gpu_uuid(second))): pair_score(
+                machine.levels[first][second], nvlinks=machine.nvlinks.get((first, second), 0)
             )
-            for one, two in combinations(range(len(machine.levels)), 2)
+            for first, second in combinations(range(len(machine.levels)), 2)
         }
     )
 
@@ -63,15 +63,17 @@ def best_of_all(machine: Machine, size: int, *, available: Sequence[int] = (), r
 
     def badness(group: tuple[int, ...]) -> tuple[int, int, tuple[int, ...]]:
         pairs = list(combinations(group, 2))
-        score = sum(LEVEL_SCORES[machine.levels[one][two]] + 100 * machine.nvlinks.get((one, two), 0) for one, two in pairs)
-        return -score, len({machine.numa_nodes[one] for one in group}), group
+        score = sum(
+            LEVEL_SCORES[machine.levels[first][second]] + 100 * machine.nvlinks.get((first, second), 0) for first, second in pairs
+        )
+        return -score, len({machine.numa_nodes[index] for index in group}), group
 
     groups = combinations(sorted(available or range(len(machine.levels))), size)
     return list(min((group for group in groups if set(required) <= set(group)), key=badness))
 
 
 @pytest.mark.parametrize(
-    ("name", "size"), [(name, size) for name, one in MACHINES.items() for size in range(1, len(one.levels) + 1)]
+    ("name", "size"), [(name, size) for name, machine in MACHINES.items() for size in range(1, len(machine.levels) + 1)]
 )
 def test_preferred_group_is_the_best_of_all(name: str, size: int) -> None:
     assert preferred(MACHINES[name], size) == best_of_all(MACHINES[name], size)
@@ -148,7 +150,7 @@ def test_scores_are_not_asked_for_where_there_is_no_choice(
 
 @pytest.mark.parametrize("name", ["DGX-2", "uneven"])
 def test_half_of_16_gpus_takes_less_than_50_ms(name: str) -> None:
-    links = {(one, two): (one * 7 + two * 5) % 4 for one, two in combinations(range(16), 2)}
+    links = {(first, second): (first * 7 + second * 5) % 4 for first, second in combinations(range(16), 2)}
     machine = DGX2 if name == "DGX-2" else replace(DGX2, nvlinks=links)
     resource, scores = gpus_of(machine), scores_of(machine)
     question = PreferenceRequest(available=list(resource.device_of), size=8)
@@ -175,7 +177,7 @@ def shared(replicas: int = 4, gpus: int = 3) -> Resource:
 
 def ids(*replicas: str) -> list[str]:
     """kubelet's ids for texts such as "2:0": the first replica of GPU 2."""
-    return [f"{gpu_uuid(int(gpu))}::{number}" for gpu, number in (one.split(":") for one in replicas)]
+    return [f"{gpu_uuid(int(gpu))}::{number}" for gpu, number in (replica.split(":") for replica in replicas)]
 
 
 @pytest.mark.parametrize(
@@ -213,4 +215,4 @@ def test_mig_devices_come_from_one_gpu_where_it_has_enough() -> None:
 
     found = prefer(resource, question, scores=no_scores, policy=SharedPolicy.DISTRIBUTED)
 
-    assert [resource.device_of[one].index for one in found] == ["2:0", "2:1"]
+    assert [resource.device_of[device_id].index for device_id in found] == ["2:0", "2:1"]

@@ -24,7 +24,7 @@ def test_equally_connected_gpus_are_taken_from_the_numa_node_of_the_required_one
 
 
 def test_best_connected_group_is_found_among_more_than_16_gpus() -> None:
-    scores = [[100 if {one, other} <= {1, 2, 3} and one != other else 10 for other in range(32)] for one in range(32)]
+    scores = [[100 if {gpu, other} <= {1, 2, 3} and gpu != other else 10 for other in range(32)] for gpu in range(32)]
 
     assert best_group(scores, required=[], size=3, places=range(32)) == (1, 2, 3)
 

@@ -19,7 +19,7 @@ def test_the_limit_counts_the_numa_node(numa_node: int, most: int) -> None:
     resource = Resource(name=GPU, devices=(Device(gpu=gpu, index="0"),), replicas=most + 1, shared_by=SharingKind.TIME_SLICING)
     topology = api.TopologyInfo(nodes=[api.NUMANode(ID=numa_node)])
     message = api.ListAndWatchResponse(
-        devices=(api.Device(ID=one, health="Healthy", topology=topology) for one in resource.device_of)
+        devices=(api.Device(ID=device_id, health="Healthy", topology=topology) for device_id in resource.device_of)
     )
 
     assert message.ByteSize() > 4_194_304

@@ -43,19 +43,21 @@ def test_a_gpu_serves_as_many_clients_as_its_generation_can(resource: Resource) 
         ),
     ],
 )
-def test_a_refusal_says_what_to_do(resource: Resource, reason: str) -> None:
+def test_a_rejection_says_what_to_do(resource: Resource, reason: str) -> None:
     assert why_not_shared(resource) == reason
 
 
 @pytest.mark.parametrize(("architecture", "most"), [(None, 16), ("Kepler", 16), ("Maxwell", 16), ("Pascal", 16), ("Volta", 48)])
 def test_architecture_decides_if_the_compute_capability_is_unknown(architecture: str | None, most: int) -> None:
-    one = device(0, capability=None)
-    one = replace(one, gpu=replace(one.gpu, traits=replace(one.gpu.traits, architecture=architecture)))
+    gpu_device = device(0, capability=None)
+    gpu_device = replace(
+        gpu_device, gpu=replace(gpu_device.gpu, traits=replace(gpu_device.gpu.traits, architecture=architecture))
+    )
 
-    assert f"{most} clients" in str(why_not_shared(shared(one, replicas=49)))
+    assert f"{most} clients" in str(why_not_shared(shared(gpu_device, replicas=49)))
 
 
 def test_gpu_with_unified_memory_cannot_be_shared() -> None:
-    one = device(3)
+    gpu_device = device(3)
 
-    assert "GPU 3" in str(why_not_shared(shared(replace(one, gpu=replace(one.gpu, memory_bytes=0)), replicas=2)))
+    assert "GPU 3" in str(why_not_shared(shared(replace(gpu_device, gpu=replace(gpu_device.gpu, memory_bytes=0)), replicas=2)))

@@ -98,7 +98,7 @@ def test_equal_profiles_of_two_boards_are_of_two_types() -> None:
 
 
 @pytest.mark.parametrize("strategy", [MigStrategy.SINGLE, MigStrategy.MIXED])
-def test_a_gpu_that_nobody_partitioned_does_not_keep_the_others_away(strategy: MigStrategy) -> None:
+def test_unpartitioned_gpu_does_not_hide_the_other_gpus(strategy: MigStrategy) -> None:
     found = plan(split(0), split(1, "1g.10gb"), mig=strategy)
 
     assert list(indexes(found).values()) == [["1:0"]]
@@ -157,7 +157,9 @@ def test_mps_shares_whole_gpus_only() -> None:
 
     found = plan(h100(0), split(1, "1g.10gb"), mig=MigStrategy.MIXED, sharing=sharing)
 
-    assert [(one.name, one.shared_by, one.replicas) for one in found.resources] == [("nvidia.com/gpu", SharingKind.MPS, 4)]
+    assert [(resource.name, resource.shared_by, resource.replicas) for resource in found.resources] == [
+        ("nvidia.com/gpu", SharingKind.MPS, 4)
+    ]
     assert found.faults == (
         "no nvidia.com/mig-1g.10gb is advertised: it has MIG devices, which MPS cannot share; use sharing.timeSlicing, or set "
         "migStrategy to none",

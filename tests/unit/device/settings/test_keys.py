@@ -55,6 +55,6 @@ def test_every_key_without_effect_is_named() -> None:
     assert len(validate_keys(parse_document("a: 1\nb: 2\nflags: {c: 3, plugin: {d: 4}}"))) == 4
 
 
-def test_a_value_where_keys_belong_is_refused() -> None:
+def test_scalar_in_place_of_a_mapping_is_rejected() -> None:
     with pytest.raises(MalformedInput, match=r"^line 1, imex: expected a mapping"):
         validate_keys(parse_document("imex: 0"))

@@ -1,4 +1,4 @@
-"""NVIDIA's settings from the command line, the environment and the file, as one value or one refusal."""
+"""NVIDIA's settings from the command line, the environment and the file, as one value or one error."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def refusal(document: str = "", *, argv: tuple[str, ...] = (), **environ: str) -
 
 
 @pytest.mark.parametrize("document", ["", "version: v1", "version:", "{}", "---\nversion: v1\n---\nversion: v2\n", "flags:\n"])
-def test_settings_that_nobody_writes_have_nvidias_defaults(document: str) -> None:
+def test_omitted_settings_have_nvidias_defaults(document: str) -> None:
     assert parse_settings([], {}, document) == Parsed(settings=Settings())
 
 
@@ -171,11 +171,11 @@ def test_the_words_of_other_options_do_not_matter() -> None:
         ("flags:\n\tmigStrategy: none", "line 2: invalid YAML: found character that cannot start any token"),
     ],
 )
-def test_a_wrong_value_in_the_file_is_refused_with_line_and_key(document: str, message: str) -> None:
+def test_a_wrong_value_in_the_file_is_rejected_with_line_and_key(document: str, message: str) -> None:
     assert refusal(document) == message
 
 
-def test_a_wrong_value_elsewhere_is_refused_with_the_name_of_the_flag_or_the_variable() -> None:
+def test_a_wrong_value_elsewhere_is_rejected_with_the_name_of_the_flag_or_the_variable() -> None:
     assert refusal(argv=("--mig-strategy=all",)) == "--mig-strategy: found 'all'; expected none, single or mixed"
     assert refusal(DEVICE_ID_STRATEGY="minor") == "DEVICE_ID_STRATEGY: found 'minor'; expected uuid or index"
     assert refusal(argv=("--mps-root",)) == "--mps-root has no value; use --mps-root=VALUE"
@@ -184,7 +184,7 @@ def test_a_wrong_value_elsewhere_is_refused_with_the_name_of_the_flag_or_the_var
 MPS = "sharing: {mps: {resources: [{name: gpu, replicas: 4}]}}\n"
 
 
-def test_mps_is_refused_with_mixed_mig_devices_and_without_a_directory() -> None:
+def test_mps_is_rejected_with_mixed_mig_devices_and_without_a_directory() -> None:
     assert refusal(MPS, argv=("--mps-root=/m",), MIG_STRATEGY="mixed") == (
         "MIG_STRATEGY: mixed is incompatible with sharing.mps; set it to none, or use sharing.timeSlicing"
     )

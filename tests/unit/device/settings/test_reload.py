@@ -54,7 +54,7 @@ def test_a_file_that_is_edited_in_place_is_taken_up(tmp_path: Path) -> None:
     assert (kept.strategy, kept.changes) == (MigStrategy.SINGLE, 2)
 
 
-def test_a_file_that_is_half_written_at_a_look_is_not_taken_up(tmp_path: Path) -> None:
+def test_file_that_is_half_written_during_a_poll_is_not_applied(tmp_path: Path) -> None:
     path = write(tmp_path / "config.yaml", "mixed")
     kept = Kept(path)
 
@@ -83,7 +83,7 @@ def test_a_config_map_that_changes_its_link_to_the_data_is_taken_up(tmp_path: Pa
     assert (kept.strategy, kept.changes) == (MigStrategy.SINGLE, 2)
 
 
-def test_a_link_that_config_manager_removes_and_makes_anew_is_taken_up_without_a_fault(tmp_path: Path) -> None:
+def test_symlink_that_config_manager_recreates_is_applied_without_a_fault(tmp_path: Path) -> None:
     first, second = write(tmp_path / "first", "mixed"), write(tmp_path / "second", "single")
     link = tmp_path / "config.yaml"
     link.symlink_to(first)
@@ -196,7 +196,7 @@ def test_no_file_means_the_defaults() -> None:
     ],
     ids=["bytes", "NUL"],
 )
-def test_a_file_that_is_no_text_is_refused(tmp_path: Path, content: bytes, reason: str) -> None:
+def test_binary_file_is_rejected(tmp_path: Path, content: bytes, reason: str) -> None:
     path = tmp_path / "config.yaml"
     path.write_bytes(content)
 

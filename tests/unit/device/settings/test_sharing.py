@@ -132,7 +132,7 @@ sharing:
         ("{renameByDefault: 2, resources: [{name: gpu, replicas: 2}]}", ".renameByDefault: found '2'; expected true or false"),
     ],
 )
-def test_a_malformed_section_is_refused_with_line_and_key(section: str, message: str) -> None:
+def test_a_malformed_section_is_rejected_with_line_and_key(section: str, message: str) -> None:
     with pytest.raises(MalformedInput) as caught:
         parse_sharing(parse_document(f"sharing:\n  mps: {section}"))
 
