@@ -54,7 +54,7 @@ def labels(inventory: Inventory, settings: Settings) -> dict[str, str]:
 def test_a_missing_fact_costs_only_its_own_labels_and_attributes(
     inventory: Inventory, lost_labels: str, lost_attributes: str
 ) -> None:
-    before, after = (device_documents.whole(one.gpus[0], one)["attributes"] for one in (node(), inventory))
+    before, after = (device_documents.whole(snapshot.gpus[0], snapshot)["attributes"] for snapshot in (node(), inventory))
 
     assert after == {name: value for name, value in before.items() if name not in lost_attributes.split()}
     assert labels(inventory, Settings()) == {k: v for k, v in labels(node(), Settings()).items() if k not in lost_labels.split()}

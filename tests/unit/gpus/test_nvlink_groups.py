@@ -74,8 +74,8 @@ def test_every_two_gpus_of_a_group_are_linked(node: Node, reader: Program, machi
 def test_a_cube_mesh_is_its_two_quads_in_any_order_of_minors() -> None:
     minors = [0, 2, 4, 6, 1, 3, 5, 7]
     direct: dict[int, dict[str, int]] = {index: {} for index in range(8)}
-    for (one, other), count in topologies.DGX1_VOLTA.nvlinks.items():
-        direct[one][f"bus {other}"] = count
+    for (gpu, other), count in topologies.DGX1_VOLTA.nvlinks.items():
+        direct[gpu][f"bus {other}"] = count
 
     groups = nvlink_groups({minors[index]: Nvlinks(address=f"bus {index}", direct=direct[index]) for index in range(8)})
 

@@ -34,7 +34,7 @@ def node(tmp_path: Path, native: Path) -> Node:
 
 
 def names(devices: list[dict[str, Any]]) -> list[str]:
-    return [f"{one['profile_id']}-{one['start']}-{one['size']}" for one in devices]
+    return [f"{device['profile_id']}-{device['start']}-{device['size']}" for device in devices]
 
 
 def test_mig_devices_are_read_with_what_they_have_by_the_place_of_their_memory(node: Node) -> None:
@@ -43,7 +43,7 @@ def test_mig_devices_are_read_with_what_they_have_by_the_place_of_their_memory(n
     is_mig, devices, unreadable, _ = hear_once(node, READ)
 
     assert (is_mig, unreadable) == (True, [])
-    assert [(one["uuid"], one["profile"]) for one in devices] == [
+    assert [(device["uuid"], device["profile"]) for device in devices] == [
         (uuids[1], "1g.10gb+me"),
         (uuids[2], "1g.20gb"),
         (uuids[0], "3g.40gb"),
@@ -68,7 +68,7 @@ def test_mig_devices_are_read_with_what_they_have_by_the_place_of_their_memory(n
     }
 
 
-def test_a_gpu_in_mig_mode_that_nobody_partitioned_has_no_device(node: Node) -> None:
+def test_unpartitioned_gpu_in_mig_mode_has_no_device(node: Node) -> None:
     node.partition_gpu(GPU0)
 
     assert hear_once(node, READ) == [True, [], [], 8]

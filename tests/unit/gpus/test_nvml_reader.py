@@ -97,7 +97,7 @@ def test_traits_are_those_of_the_driver_and_the_kernel(node: Node) -> None:
     ]
 
 
-def test_a_trait_is_missing_where_nobody_says_it(node: Node) -> None:
+def test_unreported_trait_is_missing(node: Node) -> None:
     for function in ("nvmlDeviceGetBrand", "nvmlDeviceGetArchitecture", "nvmlDeviceGetCudaComputeCapability"):
         node.fail(function, NOT_SUPPORTED)
 
@@ -231,7 +231,7 @@ def test_a_lost_gpu_is_looked_for_beside_the_session_until_it_is_back(node: Node
 
 
 @pytest.mark.parametrize("driven", [0, 1])
-def test_no_gpu_at_all_is_not_ready_and_each_look_asks_anew(node: Node, watching: Callable[[], Program], driven: int) -> None:
+def test_no_gpu_at_all_is_not_ready_and_each_poll_queries_again(node: Node, watching: Callable[[], Program], driven: int) -> None:
     drive(node, driven)
     gpus: list[Any] = []
     node.update_nvml(lambda state: gpus.extend(state["gpus"]) or state.update(gpus=[]))

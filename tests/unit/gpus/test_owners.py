@@ -38,7 +38,7 @@ def test_a_device_plugin_is_expected_only_where_the_operator_says_so() -> None:
 
 
 @pytest.mark.parametrize("given", ["", "none", "0,", "0-3", "gpu-0", "MIG-5e5a3bb1-7d0c-4d58-9c1a-000000000002"])
-def test_what_names_no_gpu_is_refused(given: str) -> None:
+def test_text_that_names_no_gpu_is_rejected(given: str) -> None:
     with pytest.raises(
         MalformedInput, match=r"^--gpus is .*; expected all, or a comma-separated list of GPU minor numbers and UUIDs$"
     ):

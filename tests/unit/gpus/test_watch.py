@@ -149,10 +149,10 @@ async def test_hung_nvml_is_not_called_a_second_time_and_heals(
     assert (driver.calls, gpus.fault, gpus.inventory()) == (1, None, INVENTORY)
 
 
-async def test_a_look_that_was_given_up_before_it_began_is_made_anew(
+async def test_poll_that_was_abandoned_before_it_began_is_repeated(
     monkeypatch: pytest.MonkeyPatch, driver: Driver, witness: Witness
 ) -> None:
-    """The wait for the writer lock ends at any moment, also between the asking for a look and its beginning."""
+    """The wait for the writer lock can end at any moment, even between the request for a poll and its start."""
     driver.hangs.clear()
     busy = ThreadPoolExecutor(1)
     busy.submit(driver.hangs.wait, 60)
@@ -238,7 +238,7 @@ async def test_lost_gpu_stays_in_its_place_when_the_others_move_up(gpus: Invento
     assert [gpu.uuid for gpu in gpus.inventory().gpus] == [gpu.uuid for gpu in INVENTORY.gpus]
 
 
-async def test_a_look_is_had_at_once_when_it_is_wanted(gpus: InventoryCache, driver: Driver, witness: Witness) -> None:
+async def test_requested_poll_runs_immediately(gpus: InventoryCache, driver: Driver, witness: Witness) -> None:
     async with asyncio.timeout(10), asyncio.TaskGroup() as running:
         serving = running.create_task(gpus.serve(every_s=3600))
         gpus.poll_soon()

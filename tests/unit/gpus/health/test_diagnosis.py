@@ -1,4 +1,4 @@
-"""What makes a GPU or a MIG device ill, and what ends that."""
+"""What makes a GPU or a MIG device unhealthy, and how it recovers."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def deaf(node: NodeHealth) -> NodeHealth:
 
 
 def look(reading: Reading | None = FINE, *, driver_load: int | None = None) -> Step:
-    """A look at which GPU B is well and GPU A has this reading. None: A was not found."""
+    """Returns a poll in which GPU B is healthy and GPU A has this reading. None means that A was not found."""
     readings = {B: FINE} if reading is None else {A: reading, B: FINE}
     inventory = replace(INVENTORY, gpus=GPUS if reading is not None else GPUS[1:])
     return lambda node: diagnosis.after_poll(node, GpuSnapshot(inventory=inventory, readings=readings, driver_load=driver_load))
@@ -139,7 +139,7 @@ def test_a_taint_goes_after_three_clean_looks_in_a_row(cause: list[Step]) -> Non
         diagnosis.after_timeout,
     ],
 )
-def test_an_unclean_look_begins_the_count_anew(unclean: Step) -> None:
+def test_unclean_poll_restarts_the_count(unclean: Step) -> None:
     count = look(Reading(uncorrected_errors=4))
 
     node = after(xid(74), count, count, count, unclean, count, count)
@@ -173,7 +173,7 @@ def test_a_long_time_without_errors_makes_relapses_forgotten() -> None:
     assert marks(node) == []
 
 
-def test_memory_errors_are_counted_over_a_look_that_does_not_say_how_many() -> None:
+def test_memory_errors_are_counted_across_a_poll_without_an_error_count() -> None:
     told = after(look(Reading(uncorrected_errors=4)), look(Reading(uncorrected_errors=None)), look(Reading(uncorrected_errors=5)))
 
     assert marks(told) == ["ecc=uncorrectable:NoSchedule"]
@@ -235,7 +235,7 @@ def test_a_contained_memory_error_is_the_containers(first: list[Step]) -> None:
     assert node.gpus[A].condition is Condition.HEALTHY
 
 
-def test_the_next_memory_error_is_judged_by_itself() -> None:
+def test_next_memory_error_is_evaluated_independently() -> None:
     node = after(xid(94), ecc, look(), ecc, look())
 
     assert marks(node) == ["ecc=uncorrectable:NoSchedule", "xid=94:None"]

@@ -29,7 +29,7 @@ A, B = h100(0).uuid, h100(1).uuid
         b"[" * 100_000,
     ],
 )
-def test_a_file_that_is_not_ours_is_refused(raw: bytes) -> None:
+def test_foreign_file_is_rejected(raw: bytes) -> None:
     with pytest.raises(HealthUnusable, match=r"^the saved GPU health state is unusable: "):
         encoding.decode_health(raw)
 

@@ -175,7 +175,7 @@ async def test_a_disk_that_hangs_keeps_no_taint_back_and_gets_it_later(
     assert stored.gpus[GPU2].critical_xid == 79
 
 
-async def test_a_disk_that_refuses_is_tried_again_after_the_next_look(
+async def test_failed_write_is_retried_after_the_next_poll(
     tmp_path: Path, serving: Silence, monitor: HealthMonitor, counts: Counts, file: HealthFile
 ) -> None:
     obstacle = tmp_path / "health.json"
@@ -194,7 +194,7 @@ async def test_a_disk_that_refuses_is_tried_again_after_the_next_look(
 
 
 @pytest.mark.usefixtures("serving")
-async def test_looks_at_healthy_gpus_write_one_file_and_tell_nobody(
+async def test_polls_of_healthy_gpus_write_one_file_and_send_no_notification(
     tmp_path: Path, monitor: HealthMonitor, told: Told, file: HealthFile, virtual_time: VirtualTime
 ) -> None:
     monitor.looked(LOOK)
@@ -252,7 +252,7 @@ async def test_what_was_seen_while_another_process_served_is_known(file: HealthF
     assert [taint.value for taint in standby.taints()[GPU2]] == ["79", "gpu-reset"]
 
 
-async def test_changed_gpus_have_events_asked_for_anew(serving: Silence, monitor: HealthMonitor) -> None:
+async def test_changed_gpus_are_subscribed_to_events_again(serving: Silence, monitor: HealthMonitor) -> None:
     monitor.gpus_changed()
 
     assert serving.asked == 1
@@ -309,7 +309,7 @@ async def test_proof_of_life_is_the_older_of_looks_and_beats(serving: Silence, m
 
 
 def partitioned(uuid: str) -> GpuSnapshot:
-    """A look at which a GPU has one MIG device."""
+    """Returns a snapshot in which a GPU has one MIG device."""
     gpus = tuple(replace(gpu, is_mig=True, mig_devices=(MIG,)) if gpu.uuid == uuid else gpu for gpu in INVENTORY.gpus)
     return replace(LOOK, inventory=replace(INVENTORY, gpus=gpus))
 
@@ -331,7 +331,7 @@ async def test_a_mig_device_has_its_own_errors_and_those_of_its_gpu(monitor: Hea
 
 
 @pytest.mark.usefixtures("serving")
-async def test_an_error_of_a_gpu_instance_that_nobody_knows_is_the_gpus(monitor: HealthMonitor) -> None:
+async def test_error_of_an_unknown_gpu_instance_is_attributed_to_the_gpu(monitor: HealthMonitor) -> None:
     monitor.looked(partitioned(GPU2))
     monitor.heard(Event(gpu=GPU2, kind=EventKind.XID, code=74, gpu_instance=MIG.gpu_instance + 1))
     await until_tainted(monitor)

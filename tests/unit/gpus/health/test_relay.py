@@ -32,7 +32,7 @@ def started_at_100_s(stored: NodeHealth = SAVED, look: GpuSnapshot = RESTRICTED)
 
 
 def taken_s(relay: EventDeduplicator, *events: LoggedEvent, driver_load: int = 7) -> list[float]:
-    return [one.time_us / 1e6 for _, one in relay.take_relayed(replace(EMPTY, events=events), driver_load=driver_load)]
+    return [event.time_us / 1e6 for _, event in relay.take_relayed(replace(EMPTY, events=events), driver_load=driver_load)]
 
 
 def test_each_copy_cancels_one_equal_event_whichever_comes_first() -> None:
@@ -78,5 +78,5 @@ def test_a_flood_does_not_push_another_error_out_of_the_log() -> None:
     for _ in range(300):
         log = log.with_event(logged(30, code=13))
 
-    assert [one.code for one in log.events] == [119, *[13] * 255]
-    assert [one.time_us for one in log.events[-2:]] == [30_000_299, 30_000_300]
+    assert [event.code for event in log.events] == [119, *[13] * 255]
+    assert [event.time_us for event in log.events[-2:]] == [30_000_299, 30_000_300]
