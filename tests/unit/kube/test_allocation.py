@@ -1,4 +1,4 @@
-"""Which devices of a ResourceClaim are for this driver, and the words of each refusal."""
+"""Which devices of a ResourceClaim are for this driver, and the message of each rejection."""
 
 from __future__ import annotations
 
@@ -233,7 +233,7 @@ def test_configuration_of_ours_comes_with_the_allocation() -> None:
         ),
     ],
 )
-def test_claim_that_cannot_be_used_is_refused(doc: dict[str, Any], kind: type[VgpuError], words: str) -> None:
+def test_unusable_claim_is_rejected(doc: dict[str, Any], kind: type[VgpuError], words: str) -> None:
     with pytest.raises(kind) as refusal:
         parse_allocation(doc, expected_uid=ClaimUid(str(CLAIM_UID)))
 
@@ -272,7 +272,7 @@ def test_claim_is_reserved_for_all_pods_that_its_status_lists() -> None:
         ),
     ],
 )
-def test_malformed_consumers_are_refused_naming_the_field(doc: dict[str, Any], words: str) -> None:
+def test_malformed_consumers_are_rejected_naming_the_field(doc: dict[str, Any], words: str) -> None:
     with pytest.raises(MalformedInput) as refusal:
         reserved_pods(doc)
 

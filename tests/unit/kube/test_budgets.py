@@ -22,7 +22,7 @@ class GpuSizes:
     """Nodes with eight GPUs or 28 MIG devices. One of the nodes is gone."""
 
     def read_requests(self, spec: Document) -> Iterable[Sequence[RequestedDevices]]:
-        return read_requests(spec, lambda one: KINDS.get(one["deviceClassName"], Kind.OTHER))
+        return read_requests(spec, lambda request: KINDS.get(request["deviceClassName"], Kind.OTHER))
 
     def largest(self, asked: RequestedDevices) -> tuple[Amount, int]:
         return (MIG, 28) if asked.kind is Kind.MIG else (H100, 8)
@@ -39,7 +39,7 @@ def _taken(claim: Document) -> tuple[int, int]:
 
 
 def _claim(*requests: Document) -> Document:
-    return {"spec": {"devices": {"requests": [{"name": f"r{i}", **one} for i, one in enumerate(requests)]}}}
+    return {"spec": {"devices": {"requests": [{"name": f"r{i}", **request} for i, request in enumerate(requests)]}}}
 
 
 def _exactly(device_class: str, capacity: dict[str, str] | None = None, **more: object) -> Document:
@@ -48,7 +48,7 @@ def _exactly(device_class: str, capacity: dict[str, str] | None = None, **more: 
 
 def _given(*results: Document) -> Document:
     common = {"driver": "manager.nvidia.com", "pool": "node-a", "request": "r0"}
-    allocation = {"devices": {"results": [{**common, **one} for one in results]}}
+    allocation = {"devices": {"results": [{**common, **result} for result in results]}}
     return {**_claim(_exactly("vgpu-manager", count=2)), "status": {"allocation": allocation}}
 
 
@@ -123,7 +123,7 @@ def test_the_budget_is_in_labels_of_the_namespace(labels: dict[str, str] | None,
         ({CORES: "4-GPUs"}, Mentions(f"label {CORES} is '4-GPUs'", "quantity")),
     ],
 )
-def test_a_malformed_budget_is_refused_with_its_label(labels: dict[str, str], words: str) -> None:
+def test_a_malformed_budget_is_rejected_with_its_label(labels: dict[str, str], words: str) -> None:
     with pytest.raises(MalformedInput) as refusal:
         parse_budget({"metadata": {"name": "team-a", "labels": labels}})
 

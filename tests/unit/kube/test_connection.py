@@ -150,7 +150,7 @@ async def test_objects_come_in_lists_that_are_the_shorter_the_longer_the_objects
         return web.json_response({"metadata": {"continue": str(end)} if end < len(lengths) else {}, "items": items})
 
     async with answering(answer) as api, aclosing(api.pages("/x", query={"a": "b"})) as pages:
-        found = [len(one) async for page in pages for one in page["items"]]
+        found = [len(item) async for page in pages for item in page["items"]]
 
     assert found == lengths
     assert asked == [100, 100, 12, 24, 48, 6, 12, 1, 2, 4, 8, 1, 2, 1, 2, 4, 8]
@@ -195,7 +195,7 @@ async def test_preparing_leaves_the_fault_to_the_first_request_and_is_tried_agai
     assert tries == ["tried", "tried"]
 
 
-async def test_no_server_is_one_that_is_away() -> None:
+async def test_missing_server_counts_as_unavailable() -> None:
     async with answering(always(200, "{}")) as api:
         pass
 

@@ -1,4 +1,4 @@
-"""Opaque configuration: what is accepted, what is refused at which path, and which entry counts for a request."""
+"""Opaque configuration: what is accepted, what is rejected at which path, and which entry counts for a request."""
 
 from __future__ import annotations
 
@@ -180,7 +180,7 @@ def test_configuration_is_taken_as_its_kind(parameters: Any, kind: ConfigKind, s
         ),
     ],
 )
-def test_configuration_that_is_not_understood_is_refused_with_its_path(entry: dict[str, Any], words: str) -> None:
+def test_invalid_configuration_is_rejected_with_its_path(entry: dict[str, Any], words: str) -> None:
     _, findings = read(entry)
 
     assert findings[0].sentence.startswith(words)
@@ -189,7 +189,7 @@ def test_configuration_that_is_not_understood_is_refused_with_its_path(entry: di
 @pytest.mark.parametrize(
     "parameters", [gpu(**{"\ud800": 1}), {**gpu(), "kind": "\ud800"}, mps(defaultActiveThreadPercentage="\ud800")]
 )
-def test_refusal_is_text_that_can_be_sent_whatever_was_written(parameters: Any) -> None:
+def test_rejection_message_can_be_encoded_for_any_input(parameters: Any) -> None:
     """JSON can escape half of a character. No encoding has that, so the Event and the answer to kubelet could not be sent."""
     _, (finding,) = read(row(parameters))
 
@@ -275,7 +275,7 @@ def test_alternative_is_named_by_itself_or_by_its_request(named: str, expected: 
         (DeviceKind.MIG, {"MigDeviceConfig"}),
     ],
 )
-def test_configuration_that_names_a_request_of_another_type_is_refused(kind: DeviceKind, fits: set[str]) -> None:
+def test_configuration_that_names_a_request_of_another_type_is_rejected(kind: DeviceKind, fits: set[str]) -> None:
     for parameters in (gpu(), mig(), vfio()):
         entry = row(parameters, requests=["r"])
         if parameters["kind"] in fits:

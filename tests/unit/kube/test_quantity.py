@@ -39,13 +39,13 @@ def test_quantity_is_the_whole_number_rounded_up(text: str, value: int) -> None:
 @pytest.mark.parametrize(
     "text", ["", "x", "Gi", "8 Gi", "8gi", "8GI", "0x10", "1e", "1e3Gi", "--1", "1,5", "8Gi\n", "\u0661", "NaN", "inf", "1" * 65]
 )
-def test_text_that_is_no_quantity_is_refused_naming_the_field(text: str) -> None:
+def test_invalid_quantity_is_rejected_naming_the_field(text: str) -> None:
     with pytest.raises(MalformedInput, match=r"^consumedCapacity\.memory is .*; expected a quantity such as 8Gi or 30$"):
         parse_quantity(text, field="consumedCapacity.memory")
 
 
 @pytest.mark.parametrize("text", ["-1", "9223372036854775808", "8Ei", "9e999"])
-def test_quantity_out_of_range_is_refused(text: str) -> None:
+def test_quantity_out_of_range_is_rejected(text: str) -> None:
     with pytest.raises(MalformedInput, match=r"expected 0 to 2\^63-1$"):
         parse_quantity(text, field="memory")
 

@@ -33,7 +33,7 @@ class Server:
 
     @property
     def seconds(self) -> list[int]:
-        return [one[0] for one in self.seen]
+        return [request[0] for request in self.seen]
 
     async def respond(self, request: web.BaseRequest) -> web.Response:
         self.seen.append((round(self.time.now_s), request.method, request.path_qs, await request.text()))
@@ -125,7 +125,7 @@ async def test_server_error_repeats_a_read_but_no_write_that_may_have_been_store
         await server.api.request("POST", "/x", body={"a": 1})
     await server.api.request("GET", "/x")
 
-    assert [one[:2] for one in server.seen] == [(0, "POST"), (0, "GET"), (2, "GET")]
+    assert [request[:2] for request in server.seen] == [(0, "POST"), (0, "GET"), (2, "GET")]
 
 
 async def test_client_error_is_not_repeated(server: Server) -> None:

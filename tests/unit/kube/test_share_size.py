@@ -1,4 +1,4 @@
-"""The least share of a GPU, and what somebody is told who asked for less."""
+"""The minimum share of a GPU, and the error message for a smaller request."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from vgpu_state.errors import MalformedInput
         ("-8Gi", "memory is -8192Mi, but the minimum for a GPU share is 256Mi"),
     ],
 )
-def test_memory_that_holds_no_cuda_program_is_refused_with_what_was_probably_meant(text: str, words: str) -> None:
+def test_memory_too_small_for_a_cuda_program_is_rejected_with_a_suggestion(text: str, words: str) -> None:
     with pytest.raises(MalformedInput) as refusal:
         share_size.check_memory(parse_exactly(text, field="memory"), who="request gpu")
 
@@ -40,7 +40,7 @@ def test_memory_that_holds_no_cuda_program_is_refused_with_what_was_probably_mea
         ("0", "cores is 0, but the minimum for a GPU share is 1 percent"),
     ],
 )
-def test_less_than_a_percent_of_compute_is_refused_with_what_was_probably_meant(text: str, words: str) -> None:
+def test_less_than_a_percent_of_compute_is_rejected_with_a_suggestion(text: str, words: str) -> None:
     with pytest.raises(MalformedInput) as refusal:
         share_size.check_cores(parse_exactly(text, field="cores"), who="request gpu")
 

@@ -205,7 +205,7 @@ GPUS = [entry("gpus", claim="two-workers")]
         ),
     ],
 )
-def test_malformed_pod_is_refused_naming_the_field(doc: dict[str, Any], words: str) -> None:
+def test_malformed_pod_is_rejected_naming_the_field(doc: dict[str, Any], words: str) -> None:
     with pytest.raises(MalformedInput) as refusal:
         consumer_pod(doc, CLAIM)
 

@@ -110,8 +110,8 @@ def test_key_is_that_of_the_recorded_partition(partition: EagerPartition) -> Non
 
 def test_sidecar_has_the_key_of_an_init_container() -> None:
     keys = {
-        component_key(POD.uid, Component(containers=(one,), requests=(RequestName("a"),)))
-        for one in (init("x", 0, "a"), sidecar("x", 0, "a"), sidecar("x", 3, None))
+        component_key(POD.uid, Component(containers=(container,), requests=(RequestName("a"),)))
+        for container in (init("x", 0, "a"), sidecar("x", 0, "a"), sidecar("x", 3, None))
     }
 
     assert len(keys) == 1
@@ -137,7 +137,9 @@ def test_what_can_run_at_once_is_the_pods_order(one: ConsumerContainer, other: C
 def test_components_stand_in_order_of_their_keys() -> None:
     containers = tuple(consumer(name, name) for name in ("a", "b", "c", "d"))
 
-    forth, back = (made([ConsumerPod(pod=POD, containers=some)], "abcd").components for some in (containers, containers[::-1]))
+    forth, back = (
+        made([ConsumerPod(pod=POD, containers=ordered)], "abcd").components for ordered in (containers, containers[::-1])
+    )
 
     assert forth == back
     assert [component_key(POD.uid, c) for c in forth] == sorted(component_key(POD.uid, c) for c in forth)
@@ -147,7 +149,7 @@ def test_sidecar_shares_with_the_init_container_before_it() -> None:
     assert plan(init("fetch", 0, "a"), sidecar("serve", 1, "a")) == [(["fetch", "serve"], ["a"])]
 
 
-def test_containers_that_run_at_once_are_refused_one_request() -> None:
+def test_concurrent_containers_cannot_share_one_request() -> None:
     assert refused(consumer("train", "a"), consumer("serve", None)) == (
         f"{WHO}: containers serve and train of pod research/two-workers-0 can run concurrently and share request a; {ONE_HOLDER}"
     )
@@ -161,7 +163,7 @@ def test_shared_requests_are_named_up_to_a_limit() -> None:
     assert "can run concurrently and share requests r0, r1, r2, r3, r4 and 4 more; " in message
 
 
-def test_containers_that_another_joins_into_one_partition_are_refused_without_nri() -> None:
+def test_containers_that_another_joins_into_one_partition_are_rejected_without_nri() -> None:
     assert refused(init("warm", 0, None), consumer("train", "a"), consumer("serve", "b")) == Mentions(
         f"{WHO}: containers serve and train of pod research/two-workers-0", "one partition", "requests a, b"
     )
@@ -180,7 +182,7 @@ def test_every_pair_of_containers_that_cannot_share_is_named() -> None:
     ]
 
 
-def test_claim_of_several_pods_is_refused_naming_two_of_them() -> None:
+def test_claim_of_several_pods_is_rejected_naming_two_of_them() -> None:
     first = ConsumerPod(pod=POD, containers=(consumer("train", "a"),))
     second = ConsumerPod(pod=OTHER_POD, containers=(consumer("serve", "b"),))
     third = ConsumerPod(
@@ -211,14 +213,14 @@ def test_pod_that_uses_only_what_is_no_vgpu_needs_no_partition() -> None:
 
 
 @pytest.mark.parametrize("pods", [[], [ConsumerPod(pod=POD, containers=())]])
-def test_claim_that_no_container_refers_to_is_refused(pods: list[ConsumerPod]) -> None:
+def test_claim_that_no_container_refers_to_is_rejected(pods: list[ConsumerPod]) -> None:
     assert refusal(*pods) == Mentions(WHO, "no container")
 
 
 REQUESTS = [RequestName(r) for r in ("a", "b", "c", "d")]
 
 
-# Mostly one request, and mostly init containers, so that a fair part of the pods is not refused.
+# Mostly one request, and mostly init containers, so that a fair part of the pods is not rejected.
 REFERENCES = st.one_of(
     st.sampled_from([("a",), ("b",), ("c",), ("d",), ("gpu",), (None,)]),
     st.lists(st.sampled_from(["a", "b", "c", "d", "gpu"]), min_size=1, max_size=2, unique=True),
@@ -244,8 +246,12 @@ def planned(pod: ConsumerPod, requests: Collection[RequestName] = REQUESTS) -> t
     return answer.components if isinstance(answer, PartitionPlan) else answer.reasons[0]
 
 
-def edges(one: ConsumerContainer) -> set[str]:
-    return {"a", "b", "c", "d"} if None in one.references else {r for r in one.references if r is not None and r != "gpu"}
+def edges(container: ConsumerContainer) -> set[str]:
+    return (
+        {"a", "b", "c", "d"}
+        if None in container.references
+        else {r for r in container.references if r is not None and r != "gpu"}
+    )
 
 
 def connected(pod: ConsumerPod, start: ConsumerContainer) -> set[str]:
@@ -284,7 +290,7 @@ def test_each_container_has_one_partition_with_all_that_it_is_connected_to(pod: 
 
 
 @given(pods())
-def test_pod_is_refused_where_two_connected_containers_can_run_at_once_and_nowhere_else(pod: ConsumerPod) -> None:
+def test_pod_is_rejected_exactly_if_two_connected_containers_can_run_concurrently(pod: ConsumerPod) -> None:
     at_once = [
         (a, b)
         for a, b in combinations(pod.containers, 2)

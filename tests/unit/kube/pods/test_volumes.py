@@ -47,6 +47,6 @@ def test_container_that_names_no_place_has_no_mounts() -> None:
     assert mounts(name="main", volumeMounts=None) == ()
 
 
-def test_mount_without_a_path_is_refused() -> None:
+def test_mount_without_a_path_is_rejected() -> None:
     with pytest.raises(MalformedInput, match=r"spec\.containers\[0\]\.volumeMounts\[0\]\.mountPath is missing"):
         mounts(volumeMounts=[{"name": "forged"}])
