@@ -1,4 +1,4 @@
-"""The stand-in kubelet registers a correct plugin and refuses each wrong one in kubelet's words."""
+"""The stand-in kubelet registers a correct plugin and rejects each invalid one with kubelet's message."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ async def test_only_sockets_that_are_not_hidden_are_found(kubelet_dir: Path) -> 
         assert sorted(find_sockets(kubelet_dir)) == [f"{kubelet_dir}/a.sock", f"{kubelet_dir}/sub/b.sock"]
 
 
-async def test_get_info_answered_after_one_second_is_refused(kubelet_dir: Path) -> None:
+async def test_get_info_answered_after_one_second_is_rejected(kubelet_dir: Path) -> None:
     info = sample.plugin_info("/a.sock", "v1.DRAPlugin")
 
     reason, statuses = await first_refusal(kubelet_dir, info, before_info=asyncio.Event().wait)
@@ -117,7 +117,7 @@ async def test_get_info_answered_after_one_second_is_refused(kubelet_dir: Path) 
     assert statuses == []
 
 
-async def test_get_info_that_fails_is_refused(kubelet_dir: Path) -> None:
+async def test_get_info_that_fails_is_rejected(kubelet_dir: Path) -> None:
     async def fail() -> None:
         raise GRPCError(Status.INTERNAL, "no")
 
@@ -126,7 +126,7 @@ async def test_get_info_that_fails_is_refused(kubelet_dir: Path) -> None:
     assert reason == "GetInfo: rpc error: code = Internal desc = no"
 
 
-async def test_plugin_of_another_type_is_refused(kubelet_dir: Path) -> None:
+async def test_plugin_of_another_type_is_rejected(kubelet_dir: Path) -> None:
     info = pluginregistration.PluginInfo(
         type="DevicePlugin", name=DRIVER, endpoint="/a.sock", supported_versions=["v1.DRAPlugin"]
     )
@@ -154,7 +154,7 @@ async def test_plugin_of_another_type_is_refused(kubelet_dir: Path) -> None:
         ("a" * 64, "/a.sock", ["v1.DRAPlugin"], "invalid DRA driver name 'aaaa"),
     ],
 )
-async def test_invalid_plugin_info_is_refused_and_the_plugin_told(
+async def test_invalid_plugin_info_is_rejected_and_the_plugin_is_notified(
     kubelet_dir: Path, driver: str, endpoint: str, versions: list[str], words: str
 ) -> None:
     reason, statuses = await first_refusal(kubelet_dir, sample.plugin_info(endpoint, *versions, driver=driver))
@@ -164,7 +164,7 @@ async def test_invalid_plugin_info_is_refused_and_the_plugin_told(
     assert statuses == [(False, reason)]
 
 
-async def test_release_1_33_refuses_a_plugin_of_v1_only(kubelet_dir: Path) -> None:
+async def test_release_1_33_rejects_a_plugin_of_v1_only(kubelet_dir: Path) -> None:
     info = sample.plugin_info("/a.sock", "v1.DRAPlugin")
 
     reason, _ = await first_refusal(kubelet_dir, info, release="1.33")
@@ -172,7 +172,7 @@ async def test_release_1_33_refuses_a_plugin_of_v1_only(kubelet_dir: Path) -> No
     assert "none of the gRPC services ['v1.DRAPlugin'] of gpu.example.com are supported" in reason
 
 
-async def test_endpoint_of_another_instance_is_refused_until_the_socket_is_made_again(kubelet_dir: Path) -> None:
+async def test_endpoint_of_another_instance_is_rejected_until_the_socket_is_recreated(kubelet_dir: Path) -> None:
     registry = kubelet_dir / "plugins_registry"
     first = sample.Registration(sample.plugin_info("/a.sock", "v1.DRAPlugin"))
     second = sample.Registration(sample.plugin_info("/a.sock", "v1.DRAPlugin"))
@@ -233,7 +233,7 @@ async def test_error_from_notify_is_retried_from_get_info(kubelet_dir: Path) -> 
         assert registration.info_calls == 2
 
 
-async def test_refused_plugin_is_asked_again_with_growing_pauses(kubelet_dir: Path, virtual_time: VirtualTime) -> None:
+async def test_rejected_plugin_is_retried_with_backoff(kubelet_dir: Path, virtual_time: VirtualTime) -> None:
     asked: list[float] = []
 
     async def note_time() -> None:

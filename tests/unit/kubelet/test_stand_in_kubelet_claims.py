@@ -1,4 +1,4 @@
-"""The stand-in kubelet judges Prepare and Unprepare answers as kubelet does and remembers claims as long as it does."""
+"""The stand-in kubelet validates Prepare and Unprepare responses, and remembers claims, as kubelet does."""
 
 from __future__ import annotations
 
@@ -123,7 +123,7 @@ RIGHT = dra_v1.NodePrepareResourceResponse(devices=[sample.device(UID_A)])
         ),
     ],
 )
-async def test_wrong_prepare_answer_is_refused(kubelet_dir: Path, answer: sample.PrepareResponder, reason: str) -> None:
+async def test_invalid_prepare_response_is_rejected(kubelet_dir: Path, answer: sample.PrepareResponder, reason: str) -> None:
     async with sample.registered(kubelet_dir, sample.ServiceV1(answer)) as kubelet:
         with pytest.raises(KubeletRefusal) as refusal:
             await kubelet.prepare(DRIVER, [CLAIM_A])
@@ -150,7 +150,7 @@ async def test_wrong_prepare_answer_is_refused(kubelet_dir: Path, answer: sample
         "",
     ],
 )
-async def test_malformed_cdi_id_is_refused(kubelet_dir: Path, cdi_id: str) -> None:
+async def test_malformed_cdi_id_is_rejected(kubelet_dir: Path, cdi_id: str) -> None:
     service = sample.ServiceV1(answering(a=entry_with(cdi_device_ids=[cdi_id])))
     async with sample.registered(kubelet_dir, service) as kubelet:
         with pytest.raises(KubeletRefusal) as refusal:
@@ -222,7 +222,7 @@ def answering_unprepare(**errors: str) -> sample.UnprepareResponder:
         (answering_unprepare(a="in use"), "NodeUnprepareResources failed for ResourceClaim claim-a: in use"),
     ],
 )
-async def test_wrong_unprepare_answer_is_refused_and_the_claim_stays(
+async def test_invalid_unprepare_response_is_rejected_and_the_claim_stays(
     kubelet_dir: Path, answer: sample.UnprepareResponder, reason: str
 ) -> None:
     async with sample.registered(kubelet_dir, sample.ServiceV1(unprepare=answer)) as kubelet:

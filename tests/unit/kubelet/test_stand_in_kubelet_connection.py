@@ -30,7 +30,7 @@ async def test_call_goes_to_the_newest_connected_instance(kubelet_dir: Path) -> 
     old, new = sample.ServiceV1(), sample.ServiceV1()
     old_registration = sample.Registration(sample.plugin_info(plugins / "1.sock", "v1.DRAPlugin"))
     new_registration = sample.Registration(sample.plugin_info(plugins / "2.sock", "v1.DRAPlugin"))
-    one, two = str(plugins / "1.sock"), str(plugins / "2.sock")
+    first, second = str(plugins / "1.sock"), str(plugins / "2.sock")
     async with (
         Kubelet(kubelet_dir) as kubelet,
         sample.served(plugins / "1.sock", old),
@@ -39,9 +39,9 @@ async def test_call_goes_to_the_newest_connected_instance(kubelet_dir: Path) -> 
         await kubelet.registered(DRIVER)
         async with sample.served(registry / "2.sock", new_registration):
             async with sample.served(plugins / "2.sock", new):
-                await kubelet.until(lambda: kubelet.connected_endpoints(DRIVER) == (two, one))
+                await kubelet.until(lambda: kubelet.connected_endpoints(DRIVER) == (second, first))
                 await kubelet.prepare(DRIVER, [CLAIM_A])
-            await kubelet.until(lambda: kubelet.connected_endpoints(DRIVER) == (one,))
+            await kubelet.until(lambda: kubelet.connected_endpoints(DRIVER) == (first,))
             await kubelet.prepare(DRIVER, [CLAIM_B])
 
         assert new.prepared == [(UID_A,)]
@@ -184,7 +184,7 @@ async def test_health_that_kubelet_can_make_nothing_of_ends_the_test(kubelet_dir
 
     faults: list[BaseException] = [failure.value]
     while isinstance(faults[0], BaseExceptionGroup):
-        faults = [one for group in faults if isinstance(group, BaseExceptionGroup) for one in group.exceptions]
+        faults = [error for group in faults if isinstance(group, BaseExceptionGroup) for error in group.exceptions]
     assert [type(fault) for fault in faults] == [KubeletRefusal]
     assert words in str(faults[0])
 

@@ -23,7 +23,7 @@ def always(entry: dra_v1.NodePrepareResourceResponse) -> sample.PrepareResponder
     return answer
 
 
-async def test_prepared_claim_is_not_asked_again(kubelet_dir: Path) -> None:
+async def test_prepared_claim_is_not_prepared_again(kubelet_dir: Path) -> None:
     service = sample.ServiceV1()
     async with sample.registered(kubelet_dir, service) as kubelet:
         await kubelet.prepare(DRIVER, [CLAIM_A])
@@ -33,7 +33,7 @@ async def test_prepared_claim_is_not_asked_again(kubelet_dir: Path) -> None:
         assert sorted(devices) == [UID_A, UID_B]
 
 
-async def test_failed_claim_is_asked_again(kubelet_dir: Path) -> None:
+async def test_failed_claim_is_retried(kubelet_dir: Path) -> None:
     service = sample.ServiceV1(always(dra_v1.NodePrepareResourceResponse(error="no")))
     async with sample.registered(kubelet_dir, service) as kubelet:
         for _ in range(2):
@@ -65,7 +65,7 @@ async def test_restart_registers_and_prepares_again_but_keeps_devices(kubelet_di
         assert [type(verdict) for verdict in kubelet.registrations] == [Accepted, Accepted]
 
 
-async def test_claim_of_the_same_name_is_refused_while_the_old_one_is_prepared(kubelet_dir: Path) -> None:
+async def test_claim_of_the_same_name_is_rejected_while_the_old_one_is_prepared(kubelet_dir: Path) -> None:
     successor = Claim(namespace="team", name="claim-a", uid=UID_B)
     service = sample.ServiceV1()
     async with sample.registered(kubelet_dir, service) as kubelet:
