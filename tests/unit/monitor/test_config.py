@@ -23,6 +23,6 @@ def test_defaults_are_those_of_a_node() -> None:
 
 
 @pytest.mark.parametrize("argument", ["--usage-poll=0", "--node-name=Node A", "--manager-dir=here"])
-def test_a_malformed_value_is_refused_by_the_name_of_its_option(argument: str) -> None:
+def test_a_malformed_value_is_rejected_by_the_name_of_its_option(argument: str) -> None:
     with pytest.raises(BadUsage, match=argument.partition("=")[0].removeprefix("--").replace("-", "[ -]")):
         parse_config([argument], {})

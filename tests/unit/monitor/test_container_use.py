@@ -53,7 +53,7 @@ def containers(*claims: ClaimFacts, gpus: GpuFacts | None = None, **others: Any)
 
 def part_with_policy(policy: ComputePolicy, consumed: Consumed = TRAINER.consumed) -> DeviceUsage:
     record = replace(RECORD, policy=policy, results=(replace(TRAINER, consumed=consumed),))
-    ((part,),) = (one.parts for one in containers(ClaimFacts(record=record, bindings=(BINDING,))))
+    ((part,),) = (container.parts for container in containers(ClaimFacts(record=record, bindings=(BINDING,))))
     return part
 
 
@@ -92,7 +92,7 @@ def test_use_is_not_known_where_the_driver_does_not_tell_it() -> None:
     )
 
     for gpus, processes in ((None, None), (silent, None), (partly, 2)):
-        ((part,),) = (one.parts for one in containers(HOLDS_TRAINER, gpus=gpus))
+        ((part,),) = (container.parts for container in containers(HOLDS_TRAINER, gpus=gpus))
         assert (part.memory_used_bytes, part.compute_used_percent, part.processes) == (None, None, processes)
         assert part.memory_limit_bytes == 40 * GIB
 
@@ -110,13 +110,13 @@ def test_the_limits_are_those_that_the_library_reads() -> None:
     other = Limits(**head, slots={5: replace(slot, memory_bytes=GIB)})
     held = replace(HOLDS_TRAINER, limits={OTHER_ID: other, RUNTIME_ID: Limits(**head, slots={5: slot})})
 
-    ((part,),) = (one.parts for one in containers(held))
+    ((part,),) = (container.parts for container in containers(held))
 
     assert (part.memory_limit_bytes, part.compute_limit_percent) == (20 * GIB, 100)
 
 
 def test_shares_of_one_gpu_are_one_part() -> None:
-    """The enforcement library adds them up, and nobody can tell which of them a process uses."""
+    """The enforcement library adds them up, so a process's usage cannot be attributed to one of them."""
     other = replace(
         RECORD,
         claim=replace(RECORD.claim, name="more", uid=ClaimUid("4f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10")),
@@ -124,7 +124,7 @@ def test_shares_of_one_gpu_are_one_part() -> None:
     )
     further = replace(BINDING, grants=(SERVER.grant.key,), home=RECORD.claim.uid)
 
-    ((part,),) = (one.parts for one in containers(HOLDS_TRAINER, ClaimFacts(record=other, bindings=(further,))))
+    ((part,),) = (container.parts for container in containers(HOLDS_TRAINER, ClaimFacts(record=other, bindings=(further,))))
 
     assert (part.claim, part.memory_limit_bytes, part.compute_limit_percent) == ("two-workers,more", 48 * GIB, 70)
 
@@ -140,7 +140,7 @@ def test_only_containers_that_hold_a_share_now_are_shown() -> None:
     stopped = replace(BINDING, state=HolderState.STOPPED)
     server = replace(BINDING, pod=OTHER_POD, runtime_id=OTHER_ID, container=ContainerName("serve"), grants=(SERVER.grant.key,))
 
-    assert [one.container for one in containers(ClaimFacts(record=record, bindings=(stopped, server)))] == ["serve"]
+    assert [container.container for container in containers(ClaimFacts(record=record, bindings=(stopped, server)))] == ["serve"]
     assert containers(claims=None, listed=None, names=None) == ()
 
 
@@ -196,27 +196,31 @@ def test_a_mig_device_has_its_size_as_limit_and_its_own_processes() -> None:
         (listed("gpu-3-mig-19-2-1"), expected),
         (listed(plugin=MIG.uuid), replace(expected, device=MIG.uuid, claim="", resource="nvidia.com/gpu")),
     ):
-        ((shown,),) = (one.parts for one in containers(claim, gpus=gpus, listed=(devices,), names={RUNTIME_ID: TRAIN}))
+        ((shown,),) = (
+            container.parts for container in containers(claim, gpus=gpus, listed=(devices,), names={RUNTIME_ID: TRAIN})
+        )
         assert shown == part
 
 
 def test_a_gpu_of_a_device_plugin_is_shown_by_its_uuid() -> None:
-    ((part,),) = (one.parts for one in containers(listed=(listed(plugin=f"{gpu_uuid(2)}::0"),), names=None))
+    ((part,),) = (container.parts for container in containers(listed=(listed(plugin=f"{gpu_uuid(2)}::0"),), names=None))
 
     assert part == DeviceUsage(gpu_uuid=gpu_uuid(2), device=gpu_uuid(2), resource="nvidia.com/gpu", replicas=1)
 
 
-def test_a_share_is_shown_by_what_kubelet_says_only_if_nobody_binds_it() -> None:
+def test_kubelets_listing_attributes_a_share_only_if_it_has_no_binding() -> None:
     for record, bindings, expected in ((RECORD, (), 0), (EAGER_RECORD, (), 1), (EAGER_RECORD, (BINDING,), 1)):
         claim = ClaimFacts(record=record, bindings=bindings)
         found = containers(claim, listed=(listed("vgpu-5"),), names={RUNTIME_ID: TRAIN})
-        assert [(one.container, one.parts[0].memory_limit_bytes) for one in found] == [("train", 40 * GIB)] * expected
+        assert [(container.container, container.parts[0].memory_limit_bytes) for container in found] == [
+            ("train", 40 * GIB)
+        ] * expected
 
 
 def test_a_container_that_did_not_say_its_name_has_it_from_kubelet() -> None:
     claim = ClaimFacts(record=RECORD, bindings=(replace(BINDING, container=ContainerName("")),))
 
-    assert [one.container for one in containers(claim, names={RUNTIME_ID: TRAIN})] == ["train"]
+    assert [container.container for container in containers(claim, names={RUNTIME_ID: TRAIN})] == ["train"]
 
 
 def test_memory_beside_the_gpu_is_that_of_the_container_on_this_gpu() -> None:
@@ -226,14 +230,17 @@ def test_memory_beside_the_gpu_is_that_of_the_container_on_this_gpu() -> None:
         ({}, None),
         (None, None),
     ):
-        ((part,),) = (one.parts for one in containers(HOLDS_TRAINER, gpus=gpus, virtual_memory=virtual_memory))
+        ((part,),) = (container.parts for container in containers(HOLDS_TRAINER, gpus=gpus, virtual_memory=virtual_memory))
         assert part.virtual_memory_used_bytes == expected
 
 
 def test_containers_are_sorted_by_name() -> None:
     server = replace(BINDING, runtime_id=OTHER_ID, container=ContainerName("serve"), grants=(SERVER.grant.key,))
 
-    assert [one.container for one in containers(ClaimFacts(record=RECORD, bindings=(BINDING, server)))] == ["serve", "train"]
+    assert [container.container for container in containers(ClaimFacts(record=RECORD, bindings=(BINDING, server)))] == [
+        "serve",
+        "train",
+    ]
 
 
 def test_enforced_compute_limit_takes_precedence_over_the_allocated_one() -> None:
@@ -264,7 +271,7 @@ def test_mig_device_that_nvml_hides_is_shown_without_usage_in_a_claim_with_a_sha
 def test_container_whose_name_is_unknown_is_still_shown() -> None:
     claim = ClaimFacts(record=RECORD, bindings=(replace(BINDING, container=ContainerName("")),))
 
-    assert [(one.pod, one.container) for one in containers(claim)] == [("two-workers-0", "")]
+    assert [(container.pod, container.container) for container in containers(claim)] == [("two-workers-0", "")]
 
 
 def test_recreated_pod_is_not_mistaken_for_its_predecessor_with_more_restarts() -> None:
@@ -294,7 +301,7 @@ def percents_under_mps(*processes: ProcessUsage, gpu_percent: int | None, replic
         listed=(first, replace(first, container="worker"))[:replicas],
         names={RUNTIME_ID: TRAIN, OTHER_ID: replace(TRAIN, container="worker")},
     )
-    return [one.parts[0].compute_used_percent for one in found]
+    return [container.parts[0].compute_used_percent for container in found]
 
 
 def test_utilization_of_mps_clients_that_share_a_gpu_is_unknown() -> None:

@@ -81,10 +81,10 @@ class Host:
         """The container's driver metrics: amounts in GiB, and the state."""
         families = make_registry(lambda: self.usage(*claims, gpus=gpus), lambda: {"health": False}).collect()
         return {
-            one.name.removeprefix("vgpu_container_driver_memory_"): one.labels.get("state", one.value / GIB)
+            sample.name.removeprefix("vgpu_container_driver_memory_"): sample.labels.get("state", sample.value / GIB)
             for family in families
-            for one in family.samples
-            if "driver" in one.name and one.value
+            for sample in family.samples
+            if "driver" in sample.name and sample.value
         }
 
 

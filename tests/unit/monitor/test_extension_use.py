@@ -43,7 +43,7 @@ def usage(*claims: ClaimFacts) -> NodeUsage:
         PhysicalGpuUsage(index=index, number=index, uuid=gpu_uuid(index), model="H100", memory_bytes=80 * GIB) for index in (5, 6)
     ]
     processes = (ProcessUsage(pid=1, memory_bytes=3 * GIB, compute_percent=7),)
-    gpus = GpuFacts(gpus=tuple(GpuSample(use=one, processes=processes) for one in sizes), container_by_pid={1: RUNTIME_ID})
+    gpus = GpuFacts(gpus=tuple(GpuSample(use=usage, processes=processes) for usage in sizes), container_by_pid={1: RUNTIME_ID})
     facts = Facts(gpus=gpus, claims=claims, health=None, listed=(), names={}, virtual_memory=None)
     return decode_usage(encode_usage(NodeUsage(node="node-a", gpus=gpu_usage(facts), containers=container_usage(facts))))
 
@@ -51,12 +51,12 @@ def usage(*claims: ClaimFacts) -> NodeUsage:
 def gib(metric: str, *claims: ClaimFacts) -> list[tuple[str, str, float]]:
     """The GPU, the claim and the value of each series."""
     families = make_registry(lambda: usage(*claims), lambda: {"health": False}).collect()
-    samples = [one for family in families for one in family.samples if one.name == f"vgpu_{metric}_bytes"]
-    return [(one.labels["gpu"], one.labels.get("claim", ""), one.value / GIB) for one in samples]
+    samples = [sample for family in families for sample in family.samples if sample.name == f"vgpu_{metric}_bytes"]
+    return [(sample.labels["gpu"], sample.labels.get("claim", ""), sample.value / GIB) for sample in samples]
 
 
 def known(*claims: ClaimFacts) -> list[KnownClaim]:
-    return [KnownClaim(record=one.record, holders=one.bindings) for one in claims]
+    return [KnownClaim(record=claim.record, holders=claim.bindings) for claim in claims]
 
 
 @pytest.mark.parametrize(("state", "limit"), [("active", 48), ("releasing", 40), ("orphaned", 40)])
@@ -105,7 +105,9 @@ def test_vgpuctl_shows_what_is_allocated_with_and_without_the_monitor(state: str
 
     for cluster, used in ((recorded, None), (with_holders(gpus_of(usage(*claims)), recorded), 3 * GIB)):
         assert [
-            (one.pods, one.claim, one.memory_bytes, one.memory_used_bytes) for gpu in cluster.gpus for one in gpu.holders
+            (holder.pods, holder.claim, holder.memory_bytes, holder.memory_used_bytes)
+            for gpu in cluster.gpus
+            for holder in gpu.holders
         ] == [
             (("two-workers-0",), "two-workers", 48 * GIB, used),
             (("two-workers-0",), "more-6", 8 * GIB, used),
@@ -123,7 +125,7 @@ def test_vgpuctl_shows_the_reserved_cores_of_a_share_without_a_compute_limit() -
 def test_vgpuctl_describes_the_totals() -> None:
     parts = parts_in(known(extension(5), extension(6), OPT_IN, OWN), pod="research/two-workers-0")
 
-    assert [(one.device, one.given, list(one.extensions)) for one in parts] == [
+    assert [(part.device, part.given, list(part.extensions)) for part in parts] == [
         ("vgpu-5", GpuAmount(memory_bytes=48 * GIB, cores_percent=60), ["more-5"]),
         ("vgpu-6", GpuAmount(memory_bytes=8 * GIB, cores_percent=10), ["more-6"]),
     ]

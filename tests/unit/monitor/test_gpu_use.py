@@ -1,4 +1,4 @@
-"""What is given away of each GPU, and which GPUs are shown."""
+"""How much of each GPU is allocated, and which GPUs are shown."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def given(*gpus: GpuSample, results: tuple[object, ...] = (), listed: str = "") 
         namespace="a", pod="b", container="c", claimed=frozenset(), plugin_devices={"nvidia.com/gpu": frozenset({listed})}
     )
     shown = gpu_usage(facts(*gpus, claims=(claim,), listed=(plugin, replace(plugin, pod="d"))))
-    return [(one.memory_given_bytes, one.compute_given_percent) for one in shown]
+    return [(gpu.memory_given_bytes, gpu.compute_given_percent) for gpu in shown]
 
 
 def test_shares_are_given_of_their_gpus() -> None:
@@ -84,7 +84,7 @@ def test_faults_are_those_that_keep_new_work_away() -> None:
 
     shown = gpu_usage(facts(gpu(0), gpu(1), gpu(2), health=health))
 
-    assert [one.faults for one in shown] == [(), ("XID 95 was reported",), ()]
+    assert [gpu.faults for gpu in shown] == [(), ("XID 95 was reported",), ()]
 
 
 def test_a_gpu_that_does_not_answer_keeps_its_name_and_size() -> None:
@@ -98,7 +98,7 @@ def test_a_gpu_that_does_not_answer_keeps_its_name_and_size() -> None:
     )
     assert well == gpu(1)
     assert with_lost(now, before).container_by_pid == {7: "a" * 64}
-    assert [one.use.memory_used_bytes for one in with_lost(None, before).gpus] == [None, None]
+    assert [gpu.use.memory_used_bytes for gpu in with_lost(None, before).gpus] == [None, None]
 
 
 def test_a_gpu_that_was_replaced_is_forgotten() -> None:
@@ -114,12 +114,12 @@ def test_mig_devices_of_a_lost_gpu_keep_their_size_but_not_their_processes() -> 
 
 
 def test_gpus_are_shown_before_their_health_is_known() -> None:
-    assert [one.faults for one in gpu_usage(facts(gpu(0), health=None))] == [()]
+    assert [gpu.faults for gpu in gpu_usage(facts(gpu(0), health=None))] == [()]
 
 
 def test_advertised_devices_are_unknown_if_an_id_names_no_known_device() -> None:
     def counts(advertised: dict[str, int] | None) -> list[int | None]:
-        return [one.advertised_devices for one in gpu_usage(facts(gpu(0), gpu(1), advertised=advertised))]
+        return [gpu.advertised_devices for gpu in gpu_usage(facts(gpu(0), gpu(1), advertised=advertised))]
 
     assert counts({gpu_uuid(1): 4}) == [0, 4]
     assert counts({}) == [0, 0]

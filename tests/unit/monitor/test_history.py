@@ -209,7 +209,7 @@ def test_new_pod_of_the_same_name_has_its_own_history() -> None:
     node.poll(5, successor)
 
     assert with_histories([successor], node.records)[0].parts[0].memory_peak_bytes == 100
-    assert [one.pod_uid for one in list_exited(node.records)] == ["1"]
+    assert [exited.pod_uid for exited in list_exited(node.records)] == ["1"]
 
 
 def test_container_that_a_failed_source_hides_has_not_exited() -> None:
@@ -238,7 +238,7 @@ def test_only_the_256_latest_exits_are_kept() -> None:
 
     node.poll(5)
 
-    pods = [one.pod for one in list_exited(node.records)]
+    pods = [exited.pod for exited in list_exited(node.records)]
     assert (len(pods), pods[0], pods[-1]) == (256, "job-044", "job-299")
 
 

@@ -37,9 +37,9 @@ def test_a_container_that_is_gone_is_forgotten() -> None:
 
 def test_two_mig_devices_of_one_gpu_count_each_for_itself() -> None:
     clock = LimitClock(100.0)
-    (one,) = container(memory_used_bytes=1000)
-    (full,) = one.parts
-    both = replace(one, parts=(full, replace(full, device="mig-1", memory_used_bytes=0)))
+    (single,) = container(memory_used_bytes=1000)
+    (full,) = single.parts
+    both = replace(single, parts=(full, replace(full, device="mig-1", memory_used_bytes=0)))
 
     (counted_both,) = clock.count((both,), 105.0)
 

@@ -102,7 +102,7 @@ def test_what_is_not_known_has_no_sample() -> None:
     }
 
 
-def test_an_ill_gpu_is_not_healthy() -> None:
+def test_unhealthy_gpu_is_reported_as_not_healthy() -> None:
     ill = replace(USAGE, gpus=(replace(GPU, faults=("XID 79 was reported",)),))
 
     assert [value for name, value in samples(ill).items() if name.startswith("vgpu_gpu_healthy")] == [0]

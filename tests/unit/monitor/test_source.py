@@ -1,4 +1,4 @@
-"""A source that hangs or fails says so, and is asked again."""
+"""A source that hangs or fails reports it, and is polled again."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ async def outcomes(read: Callable[[], int], count: int) -> list[tuple[int | None
     """What a source tells after each of so many changes."""
     found: list[tuple[int | None, str | None]] = []
     done = asyncio.Event()
-    one = threaded("numbers", read, tells="the number")
+    polled = threaded("numbers", read, tells="the number")
 
     def note() -> None:
-        found.append((one.value, one.fault))
+        found.append((polled.value, polled.fault))
         if len(found) == count:
             done.set()
 
-    assert one.fault == "the number is unknown: it has not been read yet"
-    assert not one.has_been_polled
-    serving = asyncio.create_task(one.serve(every_s=0.001, on_change=note))
+    assert polled.fault == "the number is unknown: it has not been read yet"
+    assert not polled.has_been_polled
+    serving = asyncio.create_task(polled.serve(every_s=0.001, on_change=note))
     await done.wait()
-    assert one.has_been_polled
+    assert polled.has_been_polled
     serving.cancel()
     await asyncio.wait((serving,))
     return found[:count]
