@@ -86,7 +86,7 @@ async def test_registration_sends_empty_identities_when_the_limits_file_has_none
     assert registry.requests == [ContainerDeviceRequest(register_uuid="u")]
 
 
-async def test_refusal_is_told_in_one_line_when_its_message_has_several(native: Path, tmp_path: Path) -> None:
+async def test_multiline_rejection_is_printed_on_one_line(native: Path, tmp_path: Path) -> None:
     refusal = GRPCError(Status.PERMISSION_DENIED, "pod »a« is not\nyours, 100% sure — Größe 5")
     async with serving(Registry(refusal=refusal), tmp_path / "s.sock"):
         outcome = await run_client(native, "--address", str(tmp_path / "s.sock"), "--register-uuid", "u")
@@ -97,7 +97,7 @@ async def test_refusal_is_told_in_one_line_when_its_message_has_several(native: 
     )
 
 
-async def test_refusal_has_an_empty_description_when_the_server_gives_none(native: Path, tmp_path: Path) -> None:
+async def test_rejection_has_an_empty_description_when_the_server_gives_none(native: Path, tmp_path: Path) -> None:
     async with serving(Registry(refusal=GRPCError(Status.UNAVAILABLE)), tmp_path / "s.sock"):
         outcome = await run_client(native, "--address", str(tmp_path / "s.sock"), "--register-uuid", "u")
 
@@ -119,7 +119,7 @@ async def test_client_fails_at_once_when_the_socket_is_not_there(native: Path, t
     assert outcome == (1, f"device-client: {tmp_path}/none.sock: No such file or directory\n")
 
 
-async def test_client_fails_when_nobody_listens_on_the_socket(native: Path, tmp_path: Path) -> None:
+async def test_client_fails_when_the_socket_has_no_listener(native: Path, tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as left_over:
         left_over.bind(str(tmp_path / "s.sock"))
 
@@ -144,7 +144,7 @@ async def test_client_fails_when_nobody_listens_on_the_socket(native: Path, tmp_
         (["--address", "/", "--addresses", "x"], "unknown argument"),
     ],
 )
-async def test_client_refuses_a_command_line_that_is_not_the_librarys(native: Path, arguments: list[str], complaint: str) -> None:
+async def test_client_rejects_a_command_line_that_is_not_the_librarys(native: Path, arguments: list[str], complaint: str) -> None:
     outcome = await run_client(native, *arguments)
 
     assert outcome == (1, f"device-client: {complaint}\n")

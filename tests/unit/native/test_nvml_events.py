@@ -118,7 +118,7 @@ def test_a_wait_times_out_when_nothing_happens(start: Start, node: Node) -> None
     assert program.hear() == 10
 
 
-def test_event_calls_are_refused_when_they_are_made_wrongly(start: Start, node: Node) -> None:
+def test_invalid_event_calls_are_rejected(start: Start, node: Node) -> None:
     node.update_nvml(lambda state: state["gpus"][1].update(supported_events=0x8))
     program = start(
         node,

@@ -69,7 +69,7 @@ def node(tmp_path: Path, native: Path) -> Node:
 
 def capabilities(node: Node) -> dict[str, str]:
     folder = node.proc_root / "driver/nvidia/capabilities/gpu0/mig"
-    return {str(one.relative_to(folder)): (one / "access").read_text().split()[1] for one in folder.rglob("[gc]i*")}
+    return {str(path.relative_to(folder)): (path / "access").read_text().split()[1] for path in folder.rglob("[gc]i*")}
 
 
 def state_in_containers(node: Node) -> Any:
@@ -95,7 +95,7 @@ def test_placements_are_those_that_nvidia_smi_lists(start: Start, tmp_path: Path
 
     found = start(node, scenario("tell({one: placements(one) for one in range(99) if code(placements, one) == 0})")).hear()
 
-    shown = {profile: f"{{{','.join(str(one[0]) for one in places)}}}:{places[0][1]}" for profile, places in found.items()}
+    shown = {profile: f"{{{','.join(str(place[0]) for place in places)}}}:{places[0][1]}" for profile, places in found.items()}
     assert shown == dict(zip(lgipp.split()[::2], lgipp.split()[1::2], strict=True))
 
 
@@ -130,7 +130,9 @@ def test_an_a100_has_the_19_maximal_layouts_of_the_guide(start: Start, tmp_path:
 
 @pytest.mark.parametrize("fixture", LAYOUTS)
 def test_each_default_layout_of_mig_parted_can_be_created(start: Start, tmp_path: Path, native: Path, fixture: str) -> None:
-    wanted = {name: [one for one, count in layout.items() for _ in range(count)] for name, layout in LAYOUTS[fixture].items()}
+    wanted = {
+        name: [profile for profile, count in layout.items() for _ in range(count)] for name, layout in LAYOUTS[fixture].items()
+    }
     creation = f"""
         def place(profile):
             for start, size in reversed(placements(profile)):
@@ -180,7 +182,7 @@ def test_a_new_instance_is_visible_to_other_processes_until_it_is_destroyed(star
 def test_the_host_gets_no_device_nodes_for_a_new_instance(start: Start, node: Node) -> None:
     start(node, scenario("fill(create(9, 4, 4)); tell(0)")).hear()
 
-    assert sorted(one.name for one in (node.dev_root / "nvidia-caps").iterdir()) == ["nvidia-cap1", "nvidia-cap2"]
+    assert sorted(path.name for path in (node.dev_root / "nvidia-caps").iterdir()) == ["nvidia-cap1", "nvidia-cap2"]
 
 
 def test_creation_fails_on_overlap_exhaustion_and_invalid_placements(start: Start, node: Node) -> None:
@@ -337,7 +339,7 @@ def test_a_caller_that_is_killed_leaves_a_gpu_instance_without_a_compute_instanc
 
     assert start(node, scenario("fill(create(14, 4, 2))")).complaint() == ""
 
-    assert [(one.profile_id, one.start, one.uuid) for one in MigDriver(node).instances()] == [(14, 4, None)]
+    assert [(instance.profile_id, instance.start, instance.uuid) for instance in MigDriver(node).instances()] == [(14, 4, None)]
     assert start(node, scenario("tell([devices(), len(instances(14)), code(create, 19, 5, 1)])")).hear() == [[], 1, 23]
 
 

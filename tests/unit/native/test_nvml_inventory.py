@@ -1,4 +1,4 @@
-"""What the NVML mock says of a node's GPUs, and what it refuses."""
+"""What the NVML mock says of a node's GPUs, and what it rejects."""
 
 from __future__ import annotations
 
@@ -158,7 +158,7 @@ def test_handles_are_found_by_uuid_and_bus_id_or_not_at_all(start: Start, node: 
     assert program.hear() == [6, 6, 2, 2, 2]
 
 
-def test_calls_are_refused_when_they_are_made_wrongly(start: Start, node: Node) -> None:
+def test_invalid_calls_are_rejected(start: Start, node: Node) -> None:
     program = start(
         node,
         """
@@ -181,7 +181,7 @@ def test_calls_are_refused_when_they_are_made_wrongly(start: Start, node: Node) 
     assert program.hear() == [13, "GPU is lost", "Unknown Error"]
 
 
-def test_calls_are_refused_when_the_library_is_not_initialised(start: Start, node: Node) -> None:
+def test_calls_are_rejected_when_the_library_is_not_initialised(start: Start, node: Node) -> None:
     program = start(
         node,
         """

@@ -1,4 +1,4 @@
-"""What the NVML mock says of MIG devices, and what it refuses."""
+"""What the NVML mock says of MIG devices, and what it rejects."""
 
 from __future__ import annotations
 
@@ -117,7 +117,7 @@ def test_profiles_are_those_of_the_board(start: Start, tmp_path: Path, native: P
     assert program.hear() == [2, 13]
 
 
-def test_a_handle_is_refused_by_calls_about_the_other_kind(start: Start, node: Node) -> None:
+def test_a_handle_is_rejected_by_calls_about_the_other_kind(start: Start, node: Node) -> None:
     node.partition_gpu(GPU0, (19, 0))
     program = start(
         node,
@@ -201,7 +201,7 @@ def test_a_fault_of_a_gpu_meets_its_mig_devices_and_one_of_a_mig_device_meets_on
         ),
     ],
 )
-def test_a_file_with_devices_that_cannot_be_is_refused(start: Start, node: Node, devices: list[dict[str, Any]], why: str) -> None:
+def test_file_with_impossible_devices_is_rejected(start: Start, node: Node, devices: list[dict[str, Any]], why: str) -> None:
     node.update_nvml(lambda state: place(state, *devices))
 
     program = start(node, "tell(code(n.nvmlInit))")
@@ -210,7 +210,7 @@ def test_a_file_with_devices_that_cannot_be_is_refused(start: Start, node: Node,
     assert why in program.complaint()
 
 
-def test_devices_without_mig_mode_are_refused(start: Start, node: Node) -> None:
+def test_devices_without_mig_mode_are_rejected(start: Start, node: Node) -> None:
     node.partition_gpu(GPU0, (19, 0))
     node.update_nvml(lambda state: state["gpus"][0].update(mig_mode=0))
 

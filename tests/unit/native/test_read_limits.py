@@ -140,7 +140,7 @@ def _without_an_end(offset: int, size: int) -> bytes:
         (_with(512 + 5 * 128, 3), "a slot is being written for ever"),
     ],
 )
-def test_reader_refuses_a_malformed_file(native: Path, tmp_path: Path, content: bytes, complaint: str) -> None:
+def test_reader_rejects_a_malformed_file(native: Path, tmp_path: Path, content: bytes, complaint: str) -> None:
     (tmp_path / "vgpu.config").write_bytes(content)
 
     done = run_reader(native, tmp_path / "vgpu.config")
@@ -148,14 +148,14 @@ def test_reader_refuses_a_malformed_file(native: Path, tmp_path: Path, content: 
     assert (done.returncode, done.stderr) == (1, f"read-limits: {tmp_path}/vgpu.config: {complaint}\n")
 
 
-def test_reader_refuses_when_the_file_is_missing(native: Path, tmp_path: Path) -> None:
+def test_reader_fails_when_the_file_is_missing(native: Path, tmp_path: Path) -> None:
     done = run_reader(native, tmp_path / "vgpu.config")
 
     assert (done.returncode, done.stderr) == (1, f"read-limits: {tmp_path}/vgpu.config: No such file or directory\n")
 
 
 @pytest.mark.parametrize("content", ["12", "12\n\n", "12\n-3\n", "12 \n", "0x1\n", "1" * 40 + "\n"])
-def test_reader_refuses_a_pids_file_with_anything_else_than_pids(native: Path, tmp_path: Path, content: str) -> None:
+def test_reader_rejects_a_pids_file_with_anything_but_pids(native: Path, tmp_path: Path, content: str) -> None:
     (tmp_path / "vgpu.config").write_bytes(limits_image())
     (tmp_path / "pids.config").write_text(content)
 
