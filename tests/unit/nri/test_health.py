@@ -56,7 +56,7 @@ def test_unreachable_runtime_is_not_ready_with_the_sentence_and_live(health: Hea
 def test_reachable_runtime_without_a_session_for_two_minutes_is_not_live(
     health: Health, clock: _Clock, elapsed_s: float, live: bool
 ) -> None:
-    for _ in range(3):  # what is measured begins with the first connection, however often it is made anew
+    for _ in range(3):  # the measurement begins with the first connection, regardless of reconnections
         health.connected()
         health.closed("the runtime closed the connection")
         clock.now += elapsed_s / 3
@@ -64,7 +64,7 @@ def test_reachable_runtime_without_a_session_for_two_minutes_is_not_live(
     assert (health.live() is None) is live
 
 
-def test_runtime_that_goes_away_begins_the_two_minutes_anew(health: Health, clock: _Clock) -> None:
+def test_runtime_disconnect_restarts_the_two_minutes(health: Health, clock: _Clock) -> None:
     health.connected()
     clock.now += 119
     health.unreachable("away")

@@ -69,7 +69,7 @@ def test_claims_are_named_once_each_in_order() -> None:
     assert hook_rules.claims_of(container) == (_B, _A)
 
 
-def test_claims_of_a_malformed_grant_are_refused_and_still_shown_where_readable() -> None:
+def test_claims_of_a_malformed_grant_are_rejected_and_still_shown_where_readable() -> None:
     container = _container(f"{_A}/x/{_NONCE}", "nonsense")
 
     assert hook_rules.shown_claims(container) == _A
@@ -85,7 +85,7 @@ def test_claims_of_a_malformed_grant_are_refused_and_still_shown_where_readable(
         (_container(f"{_B}/x/{_NONCE}", pod=""), f"EnsurePartition of claim {_B} for container /main: held"),
     ],
 )
-def test_refusal_says_what_failed_of_which_claim_for_which_container(container: VgpuContainer, message: str) -> None:
+def test_rejection_names_the_operation_the_claim_and_the_container(container: VgpuContainer, message: str) -> None:
     assert hook_rules.rejection_message("EnsurePartition", container, "held") == message
 
 

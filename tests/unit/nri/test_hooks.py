@@ -1,4 +1,4 @@
-"""The plugin between a runtime and a dra-plugin, over real sockets: what each hook asks, answers and refuses."""
+"""The plugin between a runtime and a dra-plugin, over real sockets: what each hook requests, returns and rejects."""
 
 from __future__ import annotations
 
@@ -84,9 +84,7 @@ async def test_workaround_is_added_unless_the_container_sets_its_variable(
     assert [entry.key for entry in nri.CreateContainerResponse.FromString(answer.payload).adjust.env] == added
 
 
-async def test_partition_is_asked_for_with_all_that_dra_plugin_must_judge(
-    attached: PluginConnection, dra: FakePartitions
-) -> None:
+async def test_partition_request_has_all_that_dra_plugin_must_validate(attached: PluginConnection, dra: FakePartitions) -> None:
     before_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
 
     await attached.call("CreateContainer", messages.create())
@@ -121,7 +119,7 @@ async def test_foreign_container_lives_without_a_call_to_dra_plugin(attached: Pl
     assert {name for name, _ in dra.calls} == {"Synchronize", "RenewSession"}
 
 
-async def test_foreign_containers_are_created_while_dra_plugin_is_away(without_dra: PluginConnection) -> None:
+async def test_foreign_containers_are_created_while_dra_plugin_is_unavailable(without_dra: PluginConnection) -> None:
     assert await without_dra.call("CreateContainer", messages.create(env=())) == Response()
 
 
@@ -162,7 +160,7 @@ async def test_hung_dra_plugin_is_an_error_reply_before_the_timeout(
         (Bug("disk full"), 13),
     ],
 )
-async def test_refusal_reaches_the_runtime_with_code_claim_and_container(
+async def test_rejection_reaches_the_runtime_with_code_claim_and_container(
     attached: PluginConnection, dra: FakePartitions, fault: errors.VgpuError, code: int
 ) -> None:
     dra.faults["EnsurePartition"] = fault
@@ -182,7 +180,7 @@ async def test_refusal_reaches_the_runtime_with_code_claim_and_container(
         (f"VGPU_GRANT_x={CLAIM}/gpu/{NONCE}", "grant key is 'x'"),
     ],
 )
-async def test_malformed_grant_is_refused_by_name_without_a_call(
+async def test_malformed_grant_is_rejected_by_name_without_a_call(
     attached: PluginConnection, dra: FakePartitions, entry: str, reason: str
 ) -> None:
     answer = await attached.call("CreateContainer", messages.create(env=(entry,)))
@@ -193,7 +191,7 @@ async def test_malformed_grant_is_refused_by_name_without_a_call(
     assert dra.asked("EnsurePartition") == []
 
 
-async def test_container_with_too_many_mounts_is_refused_without_a_call(attached: PluginConnection, dra: FakePartitions) -> None:
+async def test_container_with_too_many_mounts_is_rejected_without_a_call(attached: PluginConnection, dra: FakePartitions) -> None:
     """To pass on 50 000 mounts would take half a second, in which no other container of the node could be created."""
     request = messages.create()
     request.container.mounts.extend(nri.Mount(destination=f"/data/{n}", source="/vol") for n in range(50_000))
@@ -218,7 +216,7 @@ async def test_container_with_too_many_mounts_does_not_start(attached: PluginCon
     assert dra.asked("RecordStart") == []
 
 
-async def test_container_with_too_long_an_environment_is_refused_only_with_a_grant(
+async def test_container_with_too_long_an_environment_is_rejected_only_with_a_grant(
     attached: PluginConnection, dra: FakePartitions
 ) -> None:
     """To look at 600 000 variables takes a tenth of a second, in which no other container of the node can be created."""
@@ -247,14 +245,18 @@ async def test_no_message_or_page_shows_a_nonce(
     assert NONCE not in capsys.readouterr().out
 
 
-async def test_malformed_request_is_refused_and_the_connection_lives(attached: PluginConnection, dra: FakePartitions) -> None:
+async def test_malformed_request_is_rejected_and_the_connection_stays_open(
+    attached: PluginConnection, dra: FakePartitions
+) -> None:
     answer = await attached.call("CreateContainer", b"\x12\xff\xff")
 
     assert answer == Response(code=3, message="CreateContainer: CreateContainerRequest of 3 bytes is malformed")
     assert (await attached.call("CreateContainer", messages.create())).code == 0
 
 
-async def test_undecodable_envelope_is_refused_and_the_connection_lives(attached: PluginConnection, dra: FakePartitions) -> None:
+async def test_undecodable_envelope_is_rejected_and_the_connection_stays_open(
+    attached: PluginConnection, dra: FakePartitions
+) -> None:
     attached.send_bytes(b"\0\0\0\x01\0\0\0\x0c" + b"\0\0\0\x02\0\0\x01\x01\x01\x00\x0a\x05")
 
     answer = await attached.call("CreateContainer", messages.create())
@@ -360,7 +362,7 @@ async def test_start_of_a_container_created_without_us_is_left_to_dra_plugin(
     assert answer == Response(code=9, message=f"RecordStart {_WHO}: container has no binding")
 
 
-async def test_start_is_refused_while_dra_plugin_is_away(without_dra: PluginConnection) -> None:
+async def test_start_is_rejected_while_dra_plugin_is_unavailable(without_dra: PluginConnection) -> None:
     assert (await without_dra.call("StartContainer", messages.start())).code == 14
 
 
@@ -384,7 +386,7 @@ async def test_stop_of_a_container_unknown_to_us_is_told_by_its_env(attached: Pl
     ]
 
 
-async def test_undo_of_a_refused_create_is_passed_on(attached: PluginConnection, dra: FakePartitions) -> None:
+async def test_rollback_of_a_rejected_create_is_forwarded(attached: PluginConnection, dra: FakePartitions) -> None:
     dra.faults["EnsurePartition"] = errors.PreconditionFailed("held")
     await attached.call("CreateContainer", messages.create())
 
@@ -454,7 +456,7 @@ async def test_long_adjustment_is_split_as_go_needs(attached: PluginConnection, 
     assert mount.source == dra.config_dir
 
 
-async def test_hook_before_configure_is_refused(runtime: RuntimeEnd, dra: FakePartitions) -> None:
+async def test_hook_before_configure_is_rejected(runtime: RuntimeEnd, dra: FakePartitions) -> None:
     connection = await runtime.accept()
     await connection.requests.get()
 
@@ -481,9 +483,7 @@ async def test_privileged_container_is_shown_as_one(attached: PluginConnection, 
     assert dra.asked("EnsurePartition")[0].container.allows_all_devices
 
 
-async def test_answer_of_dra_plugin_that_cannot_be_read_refuses_the_container(
-    attached: PluginConnection, dra: FakePartitions
-) -> None:
+async def test_unreadable_response_of_dra_plugin_rejects_the_container(attached: PluginConnection, dra: FakePartitions) -> None:
     dra.garbled.add("EnsurePartition")
 
     answer = await attached.call("CreateContainer", messages.create())

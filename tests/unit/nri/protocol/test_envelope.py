@@ -121,7 +121,7 @@ def test_unknown_fields_of_every_size_are_passed_over() -> None:
         (b"\x2a\x02\x08\x01", "KeyValue.key is not length-delimited"),
     ],
 )
-def test_what_is_no_request_is_refused_with_what_is_wrong(data: bytes, reason: str) -> None:
+def test_invalid_request_is_rejected_with_the_reason(data: bytes, reason: str) -> None:
     with pytest.raises(ProtocolViolation, match=reason):
         envelope.decode_request(data)
 
@@ -136,7 +136,7 @@ def test_what_is_no_request_is_refused_with_what_is_wrong(data: bytes, reason: s
         (b"\x0a\x03\x08\x01", "ends within field 1: 3 bytes announced, 2 left"),
     ],
 )
-def test_what_is_no_response_is_refused_with_what_is_wrong(data: bytes, reason: str) -> None:
+def test_invalid_response_is_rejected_with_the_reason(data: bytes, reason: str) -> None:
     with pytest.raises(ProtocolViolation, match=reason):
         envelope.decode_response(data)
 

@@ -171,7 +171,7 @@ async def test_synchronize_of_a_real_node_shows_the_one_vgpu_container_with_its_
 
 
 @pytest.mark.parametrize("name", [name for name in _NAMES if name.endswith("/vgpu")])
-async def test_create_of_a_real_runtime_shows_all_that_dra_plugin_judges(name: str, ledger: Ledger) -> None:
+async def test_create_of_a_real_runtime_has_all_that_dra_plugin_validates(name: str, ledger: Ledger) -> None:
     partitions = _RecordedPartitions(recording.load_recording(name))
 
     await _play(recording.load_recording(name), partitions, ledger)

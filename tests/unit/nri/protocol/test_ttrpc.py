@@ -114,7 +114,7 @@ def test_undecodable_answer_ends_its_call() -> None:
     assert events == [ResponseMalformed(1, "Response ends within field 2: 5 bytes announced, 1 left")]
 
 
-def test_answers_that_nobody_waits_for_are_passed_over() -> None:
+def test_responses_without_a_pending_call_are_ignored() -> None:
     client = ClientConnection()
     client.send_request(Request())
     answer = frames.encode(frames.Frame(1, frames.RESPONSE, b""))
@@ -140,7 +140,7 @@ def test_answer_above_4_mib_becomes_an_error() -> None:
     assert answer == Response(code=8, message="the response has 4194309 bytes; at most 4194304 can be sent")
 
 
-def test_call_above_4_mib_is_refused_before_it_is_sent() -> None:
+def test_call_above_4_mib_is_rejected_before_it_is_sent() -> None:
     with pytest.raises(MalformedInput, match="Register has 4194319 bytes; at most 4194304"):
         ClientConnection().send_request(Request(method="Register", payload=b"x" * (4 << 20)))
 

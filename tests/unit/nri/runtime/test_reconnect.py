@@ -155,7 +155,7 @@ async def test_watchdog_drops_a_runtime_that_goes_silent(
 
 
 @pytest.mark.parametrize("is_registered", [True, False])
-async def test_runtime_that_waits_for_ending_containers_is_not_asked_again(
+async def test_registration_is_not_retried_while_the_runtime_waits_for_exiting_containers(
     dra: FakePartitions, runtime: RuntimeEnd, config: Config, timing: app.Timing, is_registered: bool, virtual_time: VirtualTime
 ) -> None:
     """containerd 2 starts no container meanwhile. It would wait once more for a new connection.
@@ -180,7 +180,7 @@ async def test_runtime_that_waits_for_ending_containers_is_not_asked_again(
         assert await bench.page(config, "/readyz") == "ok\n"
 
 
-async def test_refused_registration_is_tried_again(runtime: RuntimeEnd, plugin: None, config: Config) -> None:
+async def test_rejected_registration_is_retried(runtime: RuntimeEnd, plugin: None, config: Config) -> None:
     first = await runtime.accept()
     first.answer(await first.requests.get(), Response(code=3, message="invalid plugin index"))
 

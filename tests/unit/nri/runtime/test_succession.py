@@ -132,12 +132,19 @@ async def test_next_instance_knows_the_containers_that_the_last_one_was_told_of(
     first.kill()
 
     after = (await dra.wait_for("Synchronize", 2))[-1]
-    assert (after.session, [(one.runtime_id, one.pid) for one in after.containers]) == (before.session, [(ID, 4711)])
+    assert (after.session, [(container.runtime_id, container.pid) for container in after.containers]) == (
+        before.session,
+        [(ID, 4711)],
+    )
     assert after.containers[0].grants[0].value == messages.GRANT.partition("=")[2]
     # The runtime leaves the env out of these calls: only who knows the container tells dra-plugin of its end.
     for runtime_id in (ID, _OTHER):
         await connection.call("RemoveContainer", messages.remove(runtime_id))
-    removed = [one.runtime_id for one in dra.asked("ReleasePartition") if one.stage == partitions.ReleasePartitionRequest.REMOVED]
+    removed = [
+        request.runtime_id
+        for request in dra.asked("ReleasePartition")
+        if request.stage == partitions.ReleasePartitionRequest.REMOVED
+    ]
     assert set(removed) == {ID, _OTHER}
 
 
@@ -210,7 +217,7 @@ async def test_connection_that_the_runtime_has_closed_is_not_taken_over(
 
 
 @pytest.mark.usefixtures("virtual_time")
-async def test_runtime_sees_the_end_when_nobody_follows(
+async def test_runtime_sees_the_connection_close_when_there_is_no_successor(
     dra: FakePartitions, runtime: RuntimeEnd, config: Config, timing: app.Timing
 ) -> None:
     async with bench.running(config, timing):
@@ -220,7 +227,7 @@ async def test_runtime_sees_the_end_when_nobody_follows(
 
 
 async def test_session_that_ends_is_closed_for_those_who_wait_too(dra: FakePartitions, runtime: RuntimeEnd, start: Start) -> None:
-    """They have the same socket open. Without a word to the runtime it would go on with a connection that nobody serves."""
+    """They have the same socket open. Without a shutdown, the runtime would keep using a connection that has no server."""
     await start()
     connection = await _attached(runtime)
     await dra.wait_for("RenewSession")
