@@ -91,7 +91,7 @@ async def test_what_is_told_of_a_registration_has_the_claim_and_never_the_uuid(
 
 
 @pytest.mark.usefixtures("registry")
-async def test_a_bound_container_is_judged_by_its_binding_whatever_uuid_it_shows(
+async def test_bound_container_is_validated_by_its_binding_whatever_uuid_it_sends(
     node: RegistryNode, dra: DraStandIn, channel: Channel
 ) -> None:
     node.runs(CONTAINER, [ME])
@@ -135,7 +135,7 @@ async def test_containers_that_take_turns_register_without_a_name(node: Registry
 
 
 @pytest.mark.usefixtures("registry")
-async def test_an_unknown_uuid_alone_is_refused_at_once(node: RegistryNode, dra: DraStandIn, channel: Channel) -> None:
+async def test_an_unknown_uuid_alone_is_rejected_immediately(node: RegistryNode, dra: DraStandIn, channel: Channel) -> None:
     node.runs(CONTAINER, [ME])
 
     assert await _refusal(channel, UUID_ALONE) == (
@@ -163,7 +163,7 @@ async def test_an_unknown_uuid_with_names_waits_for_a_binding(node: RegistryNode
 
 
 @pytest.mark.usefixtures("registry")
-async def test_a_uuid_that_another_live_container_uses_is_refused_until_that_has_ended(
+async def test_uuid_that_another_live_container_uses_is_rejected_until_that_container_exits(
     node: RegistryNode, dra: DraStandIn, channel: Channel, another: Another
 ) -> None:
     other_channel, other_pid = another
@@ -301,7 +301,7 @@ async def test_fifty_calls_of_one_container_bind_once(node: RegistryNode, dra: D
 
 
 @pytest.mark.usefixtures("registry")
-async def test_a_refusal_is_that_of_who_asked_the_same(
+async def test_rejection_is_shared_only_by_callers_with_the_same_request(
     node: RegistryNode, dra: DraStandIn, channel: Channel, another: Another
 ) -> None:
     other_channel, other_pid = another
@@ -324,7 +324,7 @@ async def test_a_refusal_is_that_of_who_asked_the_same(
 
 
 @pytest.mark.usefixtures("registry")
-async def test_a_caller_whose_pid_is_another_process_by_now_takes_nobody_with_it(
+async def test_caller_whose_pid_was_reused_fails_no_other_caller(
     node: RegistryNode, dra: DraStandIn, channel: Channel, another: Another
 ) -> None:
     other_channel, other_pid = another

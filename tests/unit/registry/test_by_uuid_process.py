@@ -64,7 +64,7 @@ async def test_a_second_live_container_and_an_unknown_uuid_end_the_client(
     assert node.recorded(CONTAINER) == (first.pid,)
 
 
-async def test_a_client_waits_for_a_dra_plugin_that_is_away(node: RegistryNode, clients: Clients, started: Started) -> None:
+async def test_client_waits_for_an_unavailable_dra_plugin(node: RegistryNode, clients: Clients, started: Started) -> None:
     dra = DraStandIn(node)
     dra.prepare(CONTAINER, register_uuid=UUID)
 

@@ -84,7 +84,7 @@ PLACE = ContainerCgroup(pod_uid=POD, container_id=ID, path=f"/kubepods/pod{POD}/
         ),
     ],
 )
-def test_judge_caller_believes_the_kernel_and_one_process_only(look: ProcessSnapshot, expected: object) -> None:
+def test_caller_validation_trusts_only_the_kernel_and_a_single_process(look: ProcessSnapshot, expected: object) -> None:
     assert policy.validate_caller(look) == expected
 
 
@@ -148,7 +148,7 @@ def test_judge_caller_believes_the_kernel_and_one_process_only(look: ProcessSnap
         (SAID, HOLDING, replace(SEEN, pids=(40,)), NotYet(reason="process 42 is not in the cgroup of container main")),
     ],
 )
-def test_judge_registration_gives_each_verdict_with_its_reason(
+def test_registration_validation_returns_each_verdict_with_its_reason(
     said: ReportedIdentity, holding: BoundPartition, seen: CgroupSnapshot, expected: object
 ) -> None:
     assert policy.validate_registration(said, caller=CALLER, holding=holding, seen=seen) == expected
@@ -169,7 +169,7 @@ def test_judge_registration_gives_each_verdict_with_its_reason(
         ),
     ],
 )
-def test_a_refused_uuid_ends_a_call_without_names_and_lets_one_with_names_wait(
+def test_rejected_uuid_fails_a_call_without_names_and_lets_a_call_with_names_wait(
     said: ReportedIdentity, uuid_refusal: str | None, expected: object
 ) -> None:
     assert policy.validate_unbound(said, caller=CALLER, uuid_refusal=uuid_refusal) == expected
@@ -182,8 +182,8 @@ def test_a_register_uuid_is_never_shown() -> None:
     assert UUID not in f"{said} {said.question}"
 
 
-def test_calls_of_a_container_with_very_many_processes_are_judged_quickly() -> None:
-    """Up to 1024 calls are judged at once on the event loop. To search the list for each would take a minute here."""
+def test_calls_of_a_container_with_very_many_processes_are_validated_quickly() -> None:
+    """Up to 1024 calls are validated at once on the event loop. Searching the list for each would take a minute here."""
     seen = CgroupSnapshot(pids=tuple(range(43, 4_000_043)), caller_ticks=7000)
 
     for _ in range(1024):

@@ -65,7 +65,7 @@ async def test_sigterm_lets_a_held_call_finish(node: RegistryNode, clients: Clie
 
 @pytest.mark.usefixtures("dra")
 @pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL])
-async def test_a_client_that_comes_while_registry_is_away_is_served_by_the_next(
+async def test_client_that_connects_while_registry_is_unavailable_is_served_by_the_next_instance(
     node: RegistryNode, clients: Clients, started: Started, opened: OpenSockets, end: signal.Signals
 ) -> None:
     node.bind(CONTAINER)
@@ -93,7 +93,7 @@ async def test_it_is_ready_beside_a_dra_plugin_that_hands_over_no_sockets(node: 
 
 
 @pytest.mark.usefixtures("dra")
-async def test_no_call_is_refused_while_a_waiting_successor_takes_over(node: RegistryNode, started: Started) -> None:
+async def test_no_call_is_rejected_while_a_standby_takes_over(node: RegistryNode, started: Started) -> None:
     node.runs(CONTAINER, [ME])
     node.bind(CONTAINER)
     answered: list[None] = []
@@ -236,7 +236,7 @@ def test_a_run_directory_that_cannot_be_made_is_one_sentence_and_exit_1(node: Re
 
 @asynccontextmanager
 async def _standing_by(node: RegistryNode) -> AsyncIterator[ForkedService]:
-    """A second registry, ready while the first is in charge."""
+    """Yields a second registry, which is ready while the first is active."""
     process = ForkedService("vgpu_registry.app", *node.argv)
     try:
         await polling.until(lambda: node.is_ready(waiting_socket(node.debug_socket, process.pid)))

@@ -1,4 +1,4 @@
-"""Refused registrations over the real socket, with their status and message."""
+"""Rejected registrations over the real socket, with their status and message."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ CONTAINER = node_container(1)
     ],
 )
 @pytest.mark.usefixtures("registry")
-async def test_a_refusal_of_dra_plugin_that_cannot_change_ends_the_call(
+async def test_permanent_rejection_by_dra_plugin_fails_the_call(
     node: RegistryNode, dra: DraStandIn, channel: Channel, refusal: GRPCError, status: Status, message: str
 ) -> None:
     node.runs(CONTAINER, [ME])
@@ -85,7 +85,7 @@ async def test_a_refusal_of_dra_plugin_that_cannot_change_ends_the_call(
     ids=["another pod", "another container", "another pod by uuid", "another container by uuid"],  # without the PID
 )
 @pytest.mark.usefixtures("registry")
-async def test_a_caller_that_says_it_is_another_is_refused_at_once(
+async def test_caller_that_claims_another_identity_is_rejected_immediately(
     node: RegistryNode, dra: DraStandIn, channel: Channel, said: dict[str, str], words: str
 ) -> None:
     node.runs(CONTAINER, [ME])
@@ -136,7 +136,7 @@ async def test_a_malformed_request_is_an_invalid_argument(channel: Channel, said
 
 
 @pytest.mark.usefixtures("registry", "dra")
-async def test_a_process_of_the_host_is_refused_at_once(node: RegistryNode, channel: Channel) -> None:
+async def test_a_process_of_the_host_is_rejected_immediately(node: RegistryNode, channel: Channel) -> None:
     node.process(ME, "/system.slice/sshd.service")
     node.bind(CONTAINER)
 
@@ -150,7 +150,7 @@ async def test_a_process_of_the_host_is_refused_at_once(node: RegistryNode, chan
 
 
 @pytest.mark.usefixtures("registry", "dra")
-async def test_a_pid_that_now_belongs_to_another_process_is_refused(node: RegistryNode, channel: Channel) -> None:
+async def test_a_pid_that_now_belongs_to_another_process_is_rejected(node: RegistryNode, channel: Channel) -> None:
     node.runs(CONTAINER, [ME])
 
     async with asyncio.TaskGroup() as tasks:
@@ -163,7 +163,7 @@ async def test_a_pid_that_now_belongs_to_another_process_is_refused(node: Regist
 
 
 @pytest.mark.usefixtures("registry")
-async def test_more_than_a_thousand_processes_are_refused(node: RegistryNode, dra: DraStandIn, channel: Channel) -> None:
+async def test_more_than_a_thousand_processes_are_rejected(node: RegistryNode, dra: DraStandIn, channel: Channel) -> None:
     node.process(ME, CONTAINER.cgroup)
     node.populate(CONTAINER.cgroup, [ME, *range(4000000, 4001000)])
     node.bind(CONTAINER)

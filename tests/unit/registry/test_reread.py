@@ -152,7 +152,7 @@ async def test_of_more_than_a_thousand_dra_plugin_chooses_which_are_listed(
     ]
 
 
-async def test_an_older_dra_plugin_that_refuses_a_long_list_stops_no_other(
+async def test_older_dra_plugin_that_rejects_a_long_list_blocks_no_other_container(
     node: RegistryNode, dra: DraStandIn, reread: PidRefresher
 ) -> None:
     for container in (ONE, TWO):
@@ -184,7 +184,7 @@ async def test_a_list_that_cannot_be_recorded_is_tried_again_and_stops_no_other(
     assert (node.recorded(ONE), node.recorded(TWO)) == ((4,), (4,))
 
 
-async def test_a_round_ends_when_dra_plugin_is_away_for_three_containers_in_a_row(
+async def test_round_stops_when_dra_plugin_is_unavailable_for_three_containers_in_a_row(
     node: RegistryNode, reread: PidRefresher, metrics: Metrics
 ) -> None:
     for container in map(node_container, range(1, 6)):
@@ -211,9 +211,7 @@ async def test_a_list_that_dra_plugin_cannot_take_now_stops_no_other(
 
 
 @pytest.mark.usefixtures("dra")
-async def test_a_fault_that_nobody_foresaw_stops_no_other_container(
-    node: RegistryNode, reread: PidRefresher, metrics: Metrics
-) -> None:
+async def test_unexpected_error_blocks_no_other_container(node: RegistryNode, reread: PidRefresher, metrics: Metrics) -> None:
     for container in (ONE, TWO):
         node.bind(container)
         node.populate(container.cgroup, [4])

@@ -104,7 +104,7 @@ async def test_find_sees_a_change_that_left_the_mtime_of_a_moment_ago(node: Regi
     assert await index.find(TWO.runtime_id) is not None
 
 
-async def test_find_sees_a_claim_that_was_prepared_anew_within_the_same_mtime(node: RegistryNode, index: Index) -> None:
+async def test_find_sees_a_claim_that_was_prepared_again_within_the_same_mtime(node: RegistryNode, index: Index) -> None:
     node.bind(ONE)
     _age(node)
     await index.build()
@@ -208,7 +208,7 @@ async def test_a_corrupt_binding_hides_no_other(node: RegistryNode, index: Index
     assert await index.find(TWO.runtime_id) is not None
 
 
-async def test_holdings_are_read_anew(node: RegistryNode, index: Index) -> None:
+async def test_holdings_are_reread(node: RegistryNode, index: Index) -> None:
     node.bind(ONE)
     node.bind(TWO)
     await index.build()
