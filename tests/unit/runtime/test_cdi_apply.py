@@ -184,7 +184,7 @@ def test_node_with_numbers_of_its_own_needs_none_on_the_host() -> None:
         ({"path": "/dev/null", "type": "b"}, "host type mismatch (b, c)"),
     ],
 )
-def test_node_that_the_host_lacks_is_refused(node: dict[str, str], reason: str) -> None:
+def test_node_that_the_host_lacks_is_rejected(node: dict[str, str], reason: str) -> None:
     with pytest.raises(documents.RefusedConfig) as refusal:
         cdi_apply.apply_edits(_config(), cdi_spec.Edits(device_nodes=(cdi_spec.DeviceNode(**node),)))  # type: ignore[arg-type]  # paths and types are text
 

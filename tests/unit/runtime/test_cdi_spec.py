@@ -1,4 +1,4 @@
-"""The stand-in runtime accepts and refuses a CDI file as the library in containerd does."""
+"""The stand-in runtime accepts and rejects a CDI file as the library in containerd does."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def test_yaml_file_reads_like_json() -> None:
         (_spec(devices=_device(hooks=[{"hookName": "poststop"}])), "with empty path"),
     ],
 )
-def test_file_that_breaks_a_rule_is_refused_with_the_reason(text: str, reason: str) -> None:
+def test_file_that_breaks_a_rule_is_rejected_with_the_reason(text: str, reason: str) -> None:
     with pytest.raises(cdi_spec.InvalidCdi) as refusal:
         cdi_spec.parse_json(text)
 
@@ -113,14 +113,14 @@ def test_file_that_breaks_a_rule_is_refused_with_the_reason(text: str, reason: s
         ("0.6.0", "0.7.0", {"devices": _device(intelRdt={})}),
     ],
 )
-def test_version_below_the_features_used_is_refused(too_low: str, needed: str, changes: dict[str, Any]) -> None:
+def test_version_below_the_features_used_is_rejected(too_low: str, needed: str, changes: dict[str, Any]) -> None:
     with pytest.raises(cdi_spec.InvalidCdi, match=f"must be at least v{needed}, but was v{too_low}"):
         cdi_spec.parse_json(_spec(cdiVersion=too_low, **changes))
 
     assert cdi_spec.parse_json(_spec(cdiVersion=needed, **changes)).devices
 
 
-def test_older_library_refuses_a_version_it_does_not_know() -> None:
+def test_older_library_rejects_a_version_it_does_not_know() -> None:
     with pytest.raises(cdi_spec.InvalidCdi, match=r'invalid version "1\.0\.0"'):
         cdi_spec.parse_json(_spec(cdiVersion="1.0.0"), versions=cdi_spec.KNOWN_TO_0_7)
 

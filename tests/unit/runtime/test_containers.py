@@ -190,7 +190,7 @@ async def test_mount_point_that_a_read_only_parent_lacks_fails_the_start(isolate
         await isolated.start(container)
 
 
-async def test_unknown_cdi_device_is_refused_and_leaves_nothing(runtime: StandInRuntime, folder: Path) -> None:
+async def test_unknown_cdi_device_is_rejected_and_leaves_nothing(runtime: StandInRuntime, folder: Path) -> None:
     pod = await runtime.run_pod()
 
     with pytest.raises(RuntimeRefused) as refusal:
@@ -212,7 +212,7 @@ async def test_program_that_is_not_there_fails_the_start(runtime: StandInRuntime
 
 
 @pytest.mark.privileged
-async def test_exec_of_a_missing_program_is_refused_and_the_container_lives_on(isolated: StandInRuntime) -> None:
+async def test_exec_of_a_missing_program_fails_and_the_container_keeps_running(isolated: StandInRuntime) -> None:
     container = await isolated.run_container(await isolated.run_pod())
 
     with pytest.raises(RuntimeRefused, match=r'exec: "nothing": executable file not found in \$PATH'):
@@ -222,7 +222,7 @@ async def test_exec_of_a_missing_program_is_refused_and_the_container_lives_on(i
 
 
 @pytest.mark.privileged
-async def test_exec_past_its_time_is_refused_and_killed(isolated: StandInRuntime) -> None:
+async def test_exec_past_its_timeout_fails_and_is_killed(isolated: StandInRuntime) -> None:
     container = await isolated.run_container(await isolated.run_pod())
 
     with pytest.raises(RuntimeRefused) as refusal:
@@ -246,7 +246,7 @@ async def test_container_that_ends_by_itself_keeps_its_exit_code_and_log(runtime
         await runtime.exec(container, "/bin/true")
 
 
-async def test_same_name_and_attempt_twice_is_refused_until_the_first_is_removed(runtime: StandInRuntime) -> None:
+async def test_same_name_and_attempt_twice_is_rejected_until_the_first_is_removed(runtime: StandInRuntime) -> None:
     pod = await runtime.run_pod(PodSpec(name="web", uid="0b7e4a1c-2f63-4d0e-9b5a-000000000001"))
     first = await runtime.create_container(pod)
 

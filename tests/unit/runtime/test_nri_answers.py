@@ -1,4 +1,4 @@
-"""How the stand-in runtime treats the answers of NRI plugins: adjustments, refusals and malformed ones."""
+"""How the stand-in runtime treats the answers of NRI plugins: adjustments, rejections and malformed ones."""
 
 from __future__ import annotations
 
@@ -56,14 +56,14 @@ async def test_adjustment_replaces_a_mount_and_wins_over_every_other_variable(
 
         asked = nri.CreateContainerRequest.FromString(plugin.requests[2].payload).container
         assert [entry for entry in asked.env if entry[:2] == "A="] == ["A=cdi"]
-        assert [one.source for one in asked.mounts if one.destination == "/etc/app/config"] == [f"{folder}/never"]
+        assert [mount.source for mount in asked.mounts if mount.destination == "/etc/app/config"] == [f"{folder}/never"]
         config = (await node.status(container)).oci_spec
         assert [entry for entry in config["process"]["env"] if entry.partition("=")[0] in "A B GONE"] == ["A=plugin", "B=1"]
         assert config["annotations"]["seen"] == "yes"
         shown = plugin.event("START_CONTAINER").container
-        assert [one.source for one in shown.mounts if one.destination == "/etc/app/config"] == [f"{folder}/config"]
+        assert [mount.source for mount in shown.mounts if mount.destination == "/etc/app/config"] == [f"{folder}/config"]
         # All mounts by depth, those of one depth by destination.
-        assert [one.destination for one in shown.mounts] == [
+        assert [mount.destination for mount in shown.mounts] == [
             "/dev",
             "/proc",
             "/sys",
@@ -97,7 +97,7 @@ async def test_mount_marked_for_removal_goes_on_2_only(
         assert ("/etc/hosts" not in [mount["destination"] for mount in mounts]) is is_removed
 
 
-async def test_refused_create_fails_closed_and_is_undone(node: StandInRuntime, socket: Path) -> None:
+async def test_rejected_create_fails_closed_and_is_rolled_back(node: StandInRuntime, socket: Path) -> None:
     answer = refusal(Status.FAILED_PRECONDITION, "request gpu is held")
     async with SamplePlugin(socket, answering(CreateContainer=answer), events=OURS) as plugin:
         await plugin.register()
@@ -121,7 +121,7 @@ async def test_refused_create_fails_closed_and_is_undone(node: StandInRuntime, s
         assert node.nri.plugins == ("10-sample",)
 
 
-async def test_refused_start_fails_closed_and_nothing_has_run(node: StandInRuntime, socket: Path, folder: Path) -> None:
+async def test_rejected_start_fails_closed_and_nothing_has_run(node: StandInRuntime, socket: Path, folder: Path) -> None:
     answer = refusal(Status.FAILED_PRECONDITION, "a volume lies there")
     async with SamplePlugin(socket, answering(START_CONTAINER=answer), events=OURS) as plugin:
         await plugin.register()
@@ -147,7 +147,7 @@ async def test_refused_start_fails_closed_and_nothing_has_run(node: StandInRunti
         assert plugin.calls.count("StopContainer") == 1
 
 
-async def test_refused_pod_is_not_there(node: StandInRuntime, socket: Path) -> None:
+async def test_rejected_pod_is_not_created(node: StandInRuntime, socket: Path) -> None:
     answer = refusal(Status.FAILED_PRECONDITION, "no pods")
     async with SamplePlugin(socket, answering(RUN_POD_SANDBOX=answer)) as plugin:
         await plugin.register()
@@ -211,7 +211,7 @@ _MOUNT = nri.Mount(destination="/etc/app", type="bind", source="/", options=["bi
         ("env", adjustment(env=[nri.KeyValue(key="/etc/app"), nri.KeyValue(key="/etc/app")])),
     ],
 )
-async def test_same_thing_twice_in_one_answer_is_refused(node: StandInRuntime, socket: Path, kind: str, answer: Response) -> None:
+async def test_duplicate_in_one_response_is_rejected(node: StandInRuntime, socket: Path, kind: str, answer: Response) -> None:
     async with SamplePlugin(socket, answering(CreateContainer=answer), events=OURS) as plugin:
         await plugin.register()
         await node.nri.until_plugins(1)

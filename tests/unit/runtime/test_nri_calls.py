@@ -102,9 +102,9 @@ async def test_synchronize_tells_of_created_and_running_containers_as_they_are(n
         await node.nri.until_plugins(1)
 
         told = nri.SynchronizeRequest.FromString(plugin.requests[1].payload)
-        assert [(one.id, one.name, one.namespace, one.uid) for one in told.pods] == [(pod.id, "pod-7", "team-b", _UID)]
+        assert [(pod.id, pod.name, pod.namespace, pod.uid) for pod in told.pods] == [(pod.id, "pod-7", "team-b", _UID)]
         pid = (await node.status(running)).pid
-        assert [(one.id, one.state, one.pid) for one in told.containers] == [
+        assert [(container.id, container.state, container.pid) for container in told.containers] == [
             (running, nri.CONTAINER_RUNNING, pid),
             (created, nri.CONTAINER_CREATED, 0),
         ]

@@ -34,7 +34,7 @@ async def test_plugin_that_never_registers_is_closed(node: StandInRuntime, socke
 
 
 @pytest.mark.parametrize("index", ["5", "005", "a1", ""])
-async def test_index_that_is_not_two_digits_is_refused(node: StandInRuntime, socket: Path, index: str) -> None:
+async def test_index_that_is_not_two_digits_is_rejected(node: StandInRuntime, socket: Path, index: str) -> None:
     async with SamplePlugin(socket, index=index) as plugin:
         answer = await plugin.register()
 
@@ -145,4 +145,4 @@ async def test_restart_closes_plugins_and_containers_live_on(node: StandInRuntim
         await again.register()
         await node.nri.until_plugins(1)
         told = nri.SynchronizeRequest.FromString(again.requests[1].payload)
-        assert [one.id for one in told.containers] == [container]
+        assert [container.id for container in told.containers] == [container]

@@ -126,7 +126,7 @@ def test_other_file_stands_for_no_node(tmp_path: Path) -> None:
     assert documents.numbers_of_stand_in("/dev/null") == ("c", 1, 3)
 
 
-def test_image_that_was_not_added_is_refused(tmp_path: Path) -> None:
+def test_image_that_was_not_added_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(ImageNotFound, match='"nothing": not found'):
         Images().unpack("nothing", tmp_path / "rootfs")
 
