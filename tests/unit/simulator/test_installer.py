@@ -74,7 +74,7 @@ def test_nvml_follows_the_settings(tmp_path: Path, native: Path, model: str, cou
 def test_static_layout_has_a_small_and_a_large_device(model: str, devices: list[tuple[int, int, int]]) -> None:
     gpus = read_state(SETTINGS | {"GPU_MODEL": model, "MIG_GPU_COUNT": "1"})["gpus"]
 
-    assert [(one["profile_id"], one["start"], one["gpu_instance"]) for one in gpus[1]["mig_devices"]] == devices
+    assert [(device["profile_id"], device["start"], device["gpu_instance"]) for device in gpus[1]["mig_devices"]] == devices
 
 
 def test_model_file_that_was_recorded_in_mig_mode_follows_the_settings(tmp_path: Path) -> None:
@@ -89,7 +89,7 @@ def test_model_file_that_was_recorded_in_mig_mode_follows_the_settings(tmp_path:
 def test_uuids_differ_between_gpus_and_nodes() -> None:
     gpus = [gpu for node in "abc" for gpu in read_state(SETTINGS | {"NODE_NAME": node, "MIG_GPU_COUNT": "2"})["gpus"]]
 
-    assert len({one["uuid"] for gpu in gpus for one in (gpu, *gpu["mig_devices"])}) == 18
+    assert len({device["uuid"] for gpu in gpus for device in (gpu, *gpu["mig_devices"])}) == 18
 
 
 def test_restart_replaces_no_file_that_a_container_has(tmp_path: Path, native: Path) -> None:
@@ -110,7 +110,7 @@ def instances(root: Path) -> tuple[list[int], list[int], list[str]]:
     """The profile IDs on GPU 1 according to NVML and to new containers, and its capability files."""
     texts = (root / "usr/lib64/libnvidia-ml.mock.json").read_bytes(), (root / "usr/bin/nvidia-smi").read_bytes()
     gpus = [json.loads(text.rpartition(b"\0")[2])["gpus"][1] for text in texts]
-    of_nvml, of_containers = ([one["profile_id"] for one in gpu["mig_devices"]] for gpu in gpus)
+    of_nvml, of_containers = ([device["profile_id"] for device in gpu["mig_devices"]] for gpu in gpus)
     folder = root / "proc/driver/nvidia/capabilities/gpu1/mig"
     return of_nvml, of_containers, sorted(str(file.relative_to(folder)) for file in folder.rglob("access"))
 
