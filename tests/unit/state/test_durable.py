@@ -1,4 +1,4 @@
-"""Writes on a real disk: whole or not at all, and a refusal that names the path and the errno."""
+"""Writes on a real disk are atomic, and an error names the path and the errno."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def test_link_in_the_place_of_the_temporary_is_not_followed(tmp_path: Path) -> N
         (lambda p: durable.rename(p, p.with_name("x")), "cannot rename {}: ENOENT (No such file or directory)"),
     ],
 )
-def test_refusal_names_action_path_and_errno(tmp_path: Path, act: Callable[[Path], None], words: str) -> None:
+def test_error_names_action_path_and_errno(tmp_path: Path, act: Callable[[Path], None], words: str) -> None:
     path = tmp_path / "none/file"
 
     with pytest.raises(StorageFailed) as refusal:
@@ -98,7 +98,7 @@ def test_directory_that_is_there_stays_as_it_is(tmp_path: Path) -> None:
     assert (tmp_path / "d").stat().st_mode & 0o777 == 0o700
 
 
-def test_file_in_the_place_of_a_directory_is_refused(tmp_path: Path) -> None:
+def test_file_in_the_place_of_a_directory_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "d").touch()
 
     with pytest.raises(StorageFailed, match=r"cannot create directory .*/d: EEXIST"):

@@ -79,7 +79,7 @@ def test_request_with_an_alternative_keeps_its_slash() -> None:
         ),
     ],
 )
-def test_malformed_grant_is_refused_naming_the_entry(key: str, value: str, words: str) -> None:
+def test_malformed_grant_is_rejected_naming_the_entry(key: str, value: str, words: str) -> None:
     with pytest.raises(MalformedInput) as refusal:
         grants.parse_grant(key, value)
 
@@ -98,7 +98,7 @@ def test_grants_beyond_one_more_than_a_container_can_have_are_not_even_read() ->
     assert len(grants.grant_entries(env)) == 129
 
 
-def test_more_grants_than_a_container_can_have_are_refused() -> None:
+def test_more_grants_than_a_container_can_have_are_rejected() -> None:
     grants.check_count(128)
 
     with pytest.raises(MalformedInput) as refusal:

@@ -1,4 +1,4 @@
-"""Malformed identifiers are refused. The message names the field and the allowed form."""
+"""Malformed identifiers are rejected. The message names the field and the allowed form."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def test_well_formed_text_is_kept_as_it_is(parse: Parser, text: str) -> None:
 
 @pytest.mark.parametrize("spoil", [spoil for _, spoil in SPOILED], ids=[name for name, _ in SPOILED])
 @pytest.mark.parametrize(("parse", "good", "field", "allowed"), FORMS, ids=[parse.__name__ for parse, _, _, _ in FORMS])
-def test_malformed_text_is_refused_with_field_and_allowed_form(
+def test_malformed_text_is_rejected_with_field_and_allowed_form(
     parse: Parser, good: str, field: str, allowed: str, spoil: Callable[[str], str]
 ) -> None:
     with pytest.raises(MalformedInput) as refusal:
@@ -122,19 +122,19 @@ def test_malformed_text_is_refused_with_field_and_allowed_form(
         (ids.parse_partition_name, "pod-aa540b231faf-app/app"),
     ],
 )
-def test_text_of_another_form_is_refused(parse: Parser, text: str) -> None:
+def test_text_of_another_form_is_rejected(parse: Parser, text: str) -> None:
     with pytest.raises(MalformedInput):
         parse(text)
 
 
-def test_refusal_shows_control_characters_escaped_and_long_text_cut() -> None:
+def test_error_escapes_control_characters_and_truncates_long_text() -> None:
     with pytest.raises(MalformedInput) as refusal:
         ids.parse_claim_uid("x\n" + "y" * 100)
 
     assert str(refusal.value) == r"claim uid is 'x\n" + "y" * 78 + "…'; expected a lower-case UUID"
 
 
-def test_refusal_of_a_nonce_shows_only_its_length() -> None:
+def test_error_for_a_nonce_shows_only_its_length() -> None:
     with pytest.raises(MalformedInput) as refusal:
         ids.parse_nonce("c0ffee00")
 

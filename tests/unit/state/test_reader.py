@@ -102,7 +102,7 @@ def test_a_directory_that_is_gone_has_no_stamp(tmp_path: Path) -> None:
     assert directory_stamp(str(tmp_path / "nowhere")) is None
 
 
-def test_record_that_is_a_link_is_refused(layout: Layout, partition: Path) -> None:
+def test_record_that_is_a_link_is_rejected(layout: Layout, partition: Path) -> None:
     record = partition.parent / "claim.json"
     record.rename(partition.parent / "moved.json")
     record.symlink_to("moved.json")
@@ -114,19 +114,19 @@ def test_record_that_is_a_link_is_refused(layout: Layout, partition: Path) -> No
     assert (refusal.value.path, refusal.value.errno_name) == (str(record), "ELOOP")
 
 
-def test_fifo_is_refused_without_waiting_for_a_writer(tmp_path: Path) -> None:
+def test_fifo_is_rejected_without_waiting_for_a_writer(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "fifo")
 
     with pytest.raises(StorageFailed, match=r"cannot read .*/fifo: EINVAL \(not a regular file of at most 10 bytes\)"):
         read_file(PurePosixPath(tmp_path / "fifo"), limit=10)
 
 
-def test_directory_is_refused(tmp_path: Path) -> None:
+def test_directory_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(StorageFailed, match="EINVAL"):
         read_file(PurePosixPath(tmp_path), limit=10)
 
 
-def test_file_of_the_limit_is_read_and_a_larger_one_refused(tmp_path: Path) -> None:
+def test_file_at_the_size_limit_is_read_and_a_larger_one_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "file"
     path.write_bytes(b"0123456789")
 
@@ -135,7 +135,7 @@ def test_file_of_the_limit_is_read_and_a_larger_one_refused(tmp_path: Path) -> N
         read_file(PurePosixPath(path), limit=9)
 
 
-def test_refused_reads_leave_no_descriptor_open(tmp_path: Path) -> None:
+def test_rejected_reads_leave_no_descriptor_open(tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(b"0123456789")
     before = len(os.listdir("/proc/self/fd"))
 

@@ -51,12 +51,12 @@ def test_what_a_newer_monitor_adds_is_ignored() -> None:
 
 
 @pytest.mark.parametrize("raw", [b"<html>", b"[]", b'{"version": 2}', b'{"version": 1, "node": 7}', b"[" * 100_000])
-def test_another_document_is_refused(raw: bytes) -> None:
+def test_another_document_is_rejected(raw: bytes) -> None:
     with pytest.raises(ShapeError):
         decode_usage(raw)
 
 
-def test_a_number_that_nothing_can_have_is_refused() -> None:
+def test_impossible_number_is_rejected() -> None:
     with pytest.raises(ShapeError, match="field memory_bytes is larger than 18446744073709551615"):
         decode_usage(encode_usage(_USAGE).replace(b'"memory_bytes": 1000', b'"memory_bytes": ' + b"9" * 400))
 

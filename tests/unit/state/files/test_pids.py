@@ -33,7 +33,7 @@ def test_thousand_pids_are_the_most() -> None:
         ([1 << 31], "a PID list contains an invalid PID"),
     ],
 )
-def test_list_that_the_library_cannot_use_is_refused(found: list[int], words: str) -> None:
+def test_list_that_the_library_cannot_use_is_rejected(found: list[int], words: str) -> None:
     with pytest.raises(MalformedInput) as refusal:
         pids.encode_pids(found)
 

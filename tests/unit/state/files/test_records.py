@@ -1,4 +1,4 @@
-"""claim.json and binding.json can be read back, and damaged files are refused."""
+"""claim.json and binding.json can be read back, and damaged files are rejected."""
 
 from __future__ import annotations
 
@@ -132,7 +132,7 @@ def test_binding_is_read_back_as_it_was_written(binding: Binding) -> None:
     assert bindings.decode_binding(bindings.encode_binding(binding)) == binding
 
 
-def test_record_with_one_byte_changed_is_refused_or_equal() -> None:
+def test_record_with_one_byte_changed_is_rejected_or_equal() -> None:
     """Every position of the example file, each with another letter, one bit less and a NUL."""
     good = (EXAMPLES / "claim.json").read_bytes()
     believed: set[ClaimRecord] = set()
@@ -150,7 +150,7 @@ def test_record_with_one_byte_changed_is_refused_or_equal() -> None:
 
 
 @pytest.mark.parametrize("size", [0, 1, 2, 700, 1493])
-def test_torn_record_is_refused(size: int) -> None:
+def test_torn_record_is_rejected(size: int) -> None:
     with pytest.raises(records.RecordUnusable, match=r"^claim record is corrupt: "):
         records.decode_record((EXAMPLES / "claim.json").read_bytes()[:size])
 
@@ -171,7 +171,7 @@ def test_record_of_a_later_form_is_the_file_that_states_it(record: ClaimRecord, 
     assert records.decode_record(stated) == record
 
 
-def test_eager_record_without_its_partitions_is_refused() -> None:
+def test_eager_record_without_its_partitions_is_rejected() -> None:
     doc = json.loads(records.encode_record(EAGER_RECORD))
     del doc["payload"]["eager"]
     compact = json.dumps(doc["payload"], separators=(",", ":"), sort_keys=True)
@@ -232,7 +232,7 @@ def test_record_of_the_first_form_has_no_field_that_the_first_reader_did_not_kno
         assert sorted(result) == ["cdi_device", "consumed", "device", "gpu_uuid", "grant", "pool", "request", "share_id"]
 
 
-def test_record_for_a_newer_reader_is_refused_saying_so() -> None:
+def test_record_for_a_newer_reader_is_rejected_with_that_reason() -> None:
     doc = json.loads((EXAMPLES / "claim.json").read_text())
 
     with pytest.raises(records.RecordUnusable) as refusal:
@@ -265,14 +265,14 @@ def _without(field: str) -> dict[str, Any]:
         ({**_without("sha256"), "sha256": "0" * 64}, "claim record is corrupt: checksum mismatch"),
     ],
 )
-def test_record_of_another_shape_is_refused_naming_the_field(doc: object, words: str) -> None:
+def test_record_of_another_shape_is_rejected_naming_the_field(doc: object, words: str) -> None:
     with pytest.raises(records.RecordUnusable) as refusal:
         records.decode_record(json.dumps(doc).encode())
 
     assert str(refusal.value) == words
 
 
-def test_record_with_a_uid_that_is_none_is_refused_although_its_checksum_fits() -> None:
+def test_record_with_an_invalid_uid_is_rejected_although_its_checksum_matches() -> None:
     spoiled = replace(RECORD, claim=replace(RECORD.claim, uid=ClaimUid("../../etc")))
 
     with pytest.raises(records.RecordUnusable, match=r"claim uid is '\.\./\.\./etc'; expected a lower-case UUID"):
@@ -291,7 +291,7 @@ def test_record_with_a_uid_that_is_none_is_refused_although_its_checksum_fits() 
         ("pod", None, "binding.json: field pod is of type NoneType; expected an object"),
     ],
 )
-def test_binding_with_a_wrong_field_is_refused_naming_it(field: str, value: object, words: str) -> None:
+def test_binding_with_a_wrong_field_is_rejected_naming_it(field: str, value: object, words: str) -> None:
     doc = json.loads(bindings.encode_binding(BINDING))
 
     with pytest.raises(bindings.BindingUnusable) as refusal:
