@@ -14,7 +14,7 @@ def test_old_names_count_memory_in_mib_unless_told_otherwise() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "0", "1Gi", "1025", "00001"])
-def test_a_unit_of_memory_that_no_stack_has_is_refused(text: str) -> None:
+def test_memory_unit_that_no_stack_uses_is_rejected(text: str) -> None:
     with pytest.raises(BadUsage, match="--old-memory-unit is"):
         parse_config([f"--old-memory-unit={text}"], {})
 
@@ -22,7 +22,7 @@ def test_a_unit_of_memory_that_no_stack_has_is_refused(text: str) -> None:
 def test_packing_policies_default_to_binpack_and_prefer() -> None:
     default, other = parse_config([], {}), parse_config(["--node-policy=spread"], {"VGPU_TOPOLOGY_POLICY": "none"})
 
-    assert [(one.node_policy.value, one.topology_policy.value) for one in (default, other)] == [
+    assert [(settings.node_policy.value, settings.topology_policy.value) for settings in (default, other)] == [
         ("binpack", "prefer"),
         ("spread", "none"),
     ]

@@ -23,14 +23,16 @@ from vgpu_webhook.pods.policy.pod_rules import PodEnvironment, faults_of_pod
 from vgpu_webhook.pods.policy.used_claims import ClaimSource, Requests, use_claims
 
 _INSTALLED = yaml.safe_load_all((Path(__file__).parents[3] / "deploy/kustomize/base/deviceclasses.yaml").read_text())
-CLASSES = {one["metadata"]["name"]: one for one in (HOTPLUG_CLASS, *_INSTALLED)}
+CLASSES = {device_class["metadata"]["name"]: device_class for device_class in (HOTPLUG_CLASS, *_INSTALLED)}
 RULES = ContainerRules(private_paths=(), runtime_handlers=("",), allows_privileged=False)
 RESTRICTED = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
 ONE_SHARE = "but an Extension needs exactly one GPU share"
 
 
 def spec_of(*classes: str, **fields: object) -> Object:
-    requests = [{"name": f"r{index}", "exactly": {"deviceClassName": one, **fields}} for index, one in enumerate(classes)]
+    requests = [
+        {"name": f"r{index}", "exactly": {"deviceClassName": class_name, **fields}} for index, class_name in enumerate(classes)
+    ]
     return {"devices": {"requests": requests}}
 
 
@@ -45,7 +47,9 @@ def claim_errors(spec: Object, *config: Object) -> list[str]:
 
 
 def pod_errors(*claims: Object, context: Object = RESTRICTED, user: int = 1000, **place: str) -> list[str]:
-    sources = {f"c{n}": ClaimSource(name=f"c{n}", claim=keep_claim({"metadata": {}, **one})) for n, one in enumerate(claims)}
+    sources = {
+        f"c{n}": ClaimSource(name=f"c{n}", claim=keep_claim({"metadata": {}, **document})) for n, document in enumerate(claims)
+    }
     pod = pod_with("shell", *sources)
     pod["spec"]["securityContext"] = {"runAsUser": user}
     pod["spec"]["containers"] = [pod["spec"]["containers"][0] | {"securityContext": context}, {"name": "bystander"}]

@@ -31,13 +31,13 @@ def test_a_node_may_have_several_slices() -> None:
 
 def test_a_gpu_that_was_lost_still_counts() -> None:
     hardware = Hardware()
-    both, one = read_slice(slice_of("node-a", gpu(0), gpu(1))), read_slice(slice_of("node-a", gpu(0)))
+    both, single = read_slice(slice_of("node-a", gpu(0), gpu(1))), read_slice(slice_of("node-a", gpu(0)))
     hardware.note(None, None, both)
-    hardware.note(None, both, one)
+    hardware.note(None, both, single)
     expected = [("node-a", ["gpu-0", "gpu-1", "vgpu-0", "vgpu-1"])]
     assert _shown(hardware) == expected
 
-    hardware.note(None, one, None)
+    hardware.note(None, single, None)
     assert _shown(hardware) == expected
 
 

@@ -1,4 +1,4 @@
-"""What the webhook keeps in memory of objects whose authors write more than its judges read."""
+"""What the webhook caches of objects that have more fields than its validators read."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ _METADATA = {"name": "train", "namespace": "team-a", "uid": "u1", "labels": {"a"
 
 
 def _spec(*selectors: str, **more: Any) -> dict[str, Any]:
-    wish = {"deviceClassName": "vgpu-manager", "selectors": [{"cel": {"expression": one}} for one in selectors]}
+    wish = {"deviceClassName": "vgpu-manager", "selectors": [{"cel": {"expression": selector}} for selector in selectors]}
     requests = [{"name": "one", "exactly": wish}, {"name": "two", "firstAvailable": [{"name": "a", **wish}]}]
     return {"devices": {"requests": requests, "constraints": [{"distinctAttribute": "x"}], **more}}
 
 
-def test_of_a_claim_only_what_judges_read_is_kept() -> None:
+def test_only_the_claim_fields_that_validators_read_are_cached() -> None:
     results = [{"request": "one", "driver": "manager.nvidia.com", "pool": "node-a", "device": "vgpu-0"}]
     claim = {
         "apiVersion": "resource.k8s.io/v1",

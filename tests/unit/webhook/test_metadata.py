@@ -113,7 +113,7 @@ async def test_wrong_value_or_place_gets_a_warning(judge, objects, facts):
     ],
 )
 async def test_misspelt_key_reaches_the_webhook_and_gets_a_suggestion(judge, key, meant):
-    (entry,) = (one for one in ENTRIES["webhooks"] if one["name"].startswith("metadata."))
+    (entry,) = (entry for entry in ENTRIES["webhooks"] if entry["name"].startswith("metadata."))
     assert re.search(re.search(r"matches\('(.*?)'\)", entry["matchConditions"][-1]["expression"])[1], key)
 
     await check(judge, [*claims(annotated(key, "none")), *pods(labelled(key, "none"))], Mentions(key, f"did you mean {meant}?"))

@@ -20,16 +20,16 @@ def _explained(
     *slices: dict[str, Any], kind: Kind = Kind.SHARE, selectors: tuple[str, ...] = (), is_distinct: bool = True, **exactly: Any
 ) -> list[str]:
     hardware = Hardware()
-    for one in slices:
-        hardware.note(None, None, read_slice(one))
-    chosen = {"deviceClassName": "any", "selectors": [{"cel": {"expression": one}} for one in selectors], **exactly}
+    for resource_slice in slices:
+        hardware.note(None, None, read_slice(resource_slice))
+    chosen = {"deviceClassName": "any", "selectors": [{"cel": {"expression": selector}} for selector in selectors], **exactly}
     constraints = [{"distinctAttribute": "manager.nvidia.com/uuid"}] if is_distinct else []
     devices = {"requests": [{"name": "gpu", "exactly": chosen}], "constraints": constraints}
     ((asked,),) = read_requests({"devices": devices}, lambda _: kind)
     return explain_impossible(asked, _CLASS, hardware)
 
 
-def test_nobody_is_refused_before_the_first_gpu_is_known() -> None:
+def test_no_request_is_rejected_before_the_first_gpu_is_known() -> None:
     huge = {"capacity": {"requests": {"memory": "1000Gi"}}}
 
     assert _explained(**huge) == []

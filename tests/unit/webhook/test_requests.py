@@ -17,11 +17,11 @@ _OURS = "device.attributes['manager.nvidia.com']"
 _MEMORY = "device.capacity['manager.nvidia.com'].memory"
 _MANIFESTS = Path(__file__).parents[3] / "deploy/kustomize/base/deviceclasses.yaml"
 _DRIVER_LIMITS = _MANIFESTS.parents[1] / "components/driver-memory-limits"
-_INSTALLED = {one["metadata"]["name"]: one for one in yaml.safe_load_all(_MANIFESTS.read_text())}
+_INSTALLED = {device_class["metadata"]["name"]: device_class for device_class in yaml.safe_load_all(_MANIFESTS.read_text())}
 
 
 def _class(*selectors: str) -> dict[str, Any]:
-    return {"spec": {"selectors": [{"cel": {"expression": one}} for one in selectors]}}
+    return {"spec": {"selectors": [{"cel": {"expression": selector}} for selector in selectors]}}
 
 
 _CLASSES = {
@@ -78,7 +78,7 @@ def test_the_selectors_say_what_a_request_is(device_class: str, selectors: tuple
 
 def test_alternatives_of_different_kinds_are_not_known_before_the_allocation() -> None:
     def request(*classes: str) -> dict[str, Any]:
-        wishes = [{"name": f"w{place}", "deviceClassName": one} for place, one in enumerate(classes)]
+        wishes = [{"name": f"w{place}", "deviceClassName": class_name} for place, class_name in enumerate(classes)]
         return {"name": "gpu", "firstAvailable": wishes}
 
     requests = [request("gpu-manager", "vgpu-manager"), request("h100-shares", "vgpu-manager")]

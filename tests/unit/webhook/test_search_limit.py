@@ -52,8 +52,8 @@ def avoiding_a_gpu(profile: str, count: int = 1) -> Object:
 
 
 def pod_with(*templates: str) -> Object:
-    entries = [{"name": f"c{number}", "resourceClaimTemplateName": one} for number, one in enumerate(templates)]
-    return pod({"name": "main", "resources": {"claims": [{"name": one["name"]} for one in entries]}}, resourceClaims=entries)
+    entries = [{"name": f"c{number}", "resourceClaimTemplateName": template} for number, template in enumerate(templates)]
+    return pod({"name": "main", "resources": {"claims": [{"name": entry["name"]} for entry in entries]}}, resourceClaims=entries)
 
 
 async def add_templates(bench: Bench) -> None:
@@ -160,7 +160,7 @@ async def test_each_default_layout_of_mig_parted_is_admitted(bench: Bench, board
     await publish(bench, dynamic_node("node-a", board, gpus=gpus, pool=f"mig: instances\nmigProfiles: {profiles}"))
 
     for name, layout in LAYOUTS[board].items():
-        found = await validate(bench, mig_claim(*(mig(*one) for one in layout.items()), constraint=SAME_GPU))
+        found = await validate(bench, mig_claim(*(mig(*entry) for entry in layout.items()), constraint=SAME_GPU))
         assert (name, found.refusals, found.warnings) == (name, (), ())
 
 
@@ -171,8 +171,8 @@ async def test_nvidias_gpu_test4_is_admitted(bench: Bench, gpus: int) -> None:
     selectors = [{"cel": {"expression": class_selector("mig")}}]
     await bench.put("deviceclasses", {"metadata": {"name": "mig.nvidia.com"}, "spec": {"selectors": selectors}})
     requests = [
-        devices("mig.nvidia.com", selector=f"device.attributes['gpu.nvidia.com'].profile == '{one}'")
-        for one in ("1g.5gb", "1g.5gb", "2g.10gb", "3g.20gb")
+        devices("mig.nvidia.com", selector=f"device.attributes['gpu.nvidia.com'].profile == '{profile}'")
+        for profile in ("1g.5gb", "1g.5gb", "2g.10gb", "3g.20gb")
     ]
     constrained = mig_claim(*requests, constraint={"requests": [], "matchAttribute": "gpu.nvidia.com/parentUUID"})
 
@@ -191,17 +191,17 @@ async def test_static_mig_is_not_limited(bench: Bench) -> None:
 
 
 async def test_limit_ends_when_the_node_stops_publishing_placements(bench: Bench, h100: list[Object]) -> None:
-    for one in h100:
-        if one["spec"].get("devices"):
-            bench.server.delete("resourceslices", one["metadata"]["name"])
+    for resource_slice in h100:
+        if resource_slice["spec"].get("devices"):
+            bench.server.delete("resourceslices", resource_slice["metadata"]["name"])
     await bench.settle()
 
     assert await errors(bench, FIVE) == ()
 
 
 async def test_limit_stays_when_the_last_dynamic_node_is_scaled_down(bench: Bench, h100: list[Object]) -> None:
-    for one in h100:
-        bench.server.delete("resourceslices", one["metadata"]["name"])
+    for resource_slice in h100:
+        bench.server.delete("resourceslices", resource_slice["metadata"]["name"])
     await bench.settle()
 
     assert await errors(bench, FIVE) == (STALL,)
@@ -240,7 +240,7 @@ async def test_pod_that_precedes_its_templates_is_validated_with_its_generated_c
 @pytest.mark.usefixtures("h100")
 @pytest.mark.parametrize(("resource", "most"), [("deviceclass.resource.kubernetes.io/mig-manager", 4), ("nvidia.com/mig-1g", 10)])
 async def test_extended_resources_are_limited(bench: Bench, pods: PodValidator, resource: str, most: int) -> None:
-    selectors = [{"cel": {"expression": one}} for one in (class_selector("mig"), f"{OURS}.profile == '1g.10gb'")]
+    selectors = [{"cel": {"expression": selector}} for selector in (class_selector("mig"), f"{OURS}.profile == '1g.10gb'")]
     spec = {"selectors": selectors, "extendedResourceName": "nvidia.com/mig-1g"}
     await bench.put("deviceclasses", {"metadata": {"name": "small"}, "spec": spec})
 

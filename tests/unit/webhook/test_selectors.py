@@ -1,4 +1,4 @@
-"""CEL selectors as the scheduler judges them, on a device as dra-plugin describes it."""
+"""CEL selectors as the scheduler evaluates them, on a device as dra-plugin describes it."""
 
 from __future__ import annotations
 
@@ -75,7 +75,10 @@ def test_share_and_whole_gpu_are_distinguished_by_a_selector() -> None:
     selector = f"device.allowMultipleAllocations && device.driver != '' && {_MEMORY} == quantity('81559Mi')"
     on_numa_node = "device.attributes['resource.kubernetes.io'].numaNode == 0"
 
-    assert [matches([selector, on_numa_node], one.known) for one in read_slice(slice_of("a", gpu(7))).devices] == [True, False]
+    assert [matches([selector, on_numa_node], device.known) for device in read_slice(slice_of("a", gpu(7))).devices] == [
+        True,
+        False,
+    ]
 
 
 def test_two_nested_loops_are_not_evaluated() -> None:

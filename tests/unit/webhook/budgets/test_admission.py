@@ -105,10 +105,10 @@ async def test_device_class_for_small_gpus_counts_as_a_small_gpu(bench: Bench, j
     assert not await admits(judge, "share", "18Gi")
 
 
-def test_deprecated_judge_claims_charges_real_claims_but_not_dry_runs() -> None:
+def test_deprecated_claim_validation_charges_real_claims_but_not_dry_runs() -> None:
     dry, first, second = (ChargedClaim(uid=name, name=name, amount=Amount(cores_percent=60)) for name in "abc")
     budget = GpuBudget(namespace="lab", cores_percent=100)
 
     verdicts = judge_claims([(dry, False), (first, True), (second, True)], budget, stored=(), reserved=())
 
-    assert [(bool(one.refusals), one.is_final) for one in verdicts] == [(False, True), (False, True), (True, False)]
+    assert [(bool(verdict.refusals), verdict.is_final) for verdict in verdicts] == [(False, True), (False, True), (True, False)]

@@ -224,7 +224,7 @@ async def test_claims_of_a_deleted_queue_take_nothing_until_they_are_collected(l
     assert await lab.create(share("next", 100)) == ()
 
 
-async def test_deferred_claim_of_unknown_size_blocks_nobody(lab: Lab) -> None:
+async def test_deferred_claim_of_unknown_size_blocks_no_other_claim(lab: Lab) -> None:
     lab.server.put("pods", gated(pending_pod("a", "gpu")))
     whole = {**generated("a", "gpu", 1), "spec": claim(gpu=devices("gpu-manager"))["spec"]}
 
@@ -257,7 +257,7 @@ async def test_nothing_is_deferred_with_manifests_that_send_no_allocations(lab: 
     lab.server.put("pods", gated(pending_pod("b", "gpu")))
 
     assert await lab.create(generated("b", "gpu", 60)) == (Mentions("a-gpu 60 GiB"),)
-    assert not [one for one in lab.server.requests if one.endswith("pods")]
+    assert not [request for request in lab.server.requests if request.endswith("pods")]
 
 
 async def test_reservation_of_an_allocation_is_not_keyed_by_the_uid_that_older_replicas_drop(lab: Lab) -> None:

@@ -122,7 +122,7 @@ class World:
 
     @property
     def used_gib(self) -> int:
-        return sum(_amount_of(one).memory_bytes for one in self.api.claims.values()) // GIB
+        return sum(_amount_of(claim).memory_bytes for claim in self.api.claims.values()) // GIB
 
     def step(self, dice: random.Random) -> None:
         """One of the things happens that can happen now."""
@@ -153,7 +153,7 @@ class World:
         return await self._judges[0](_review("resourceclaimtemplates", {"metadata": {"name": "t"}, "spec": _claim("", "", gib)}))
 
     def end(self, task: asyncio.Task[AdmissionResponse], *, is_stored: bool) -> None:
-        """The API server stores what was let through, or refuses it for another reason."""
+        """Makes the API server store the admitted object, or reject it for another reason."""
         claim = self._asked.pop(task)
         if is_stored and not task.result().refusals:
             self.api.claims.setdefault(claim["metadata"]["name"], claim)
@@ -252,8 +252,8 @@ async def test_a_dry_run_is_answered_and_takes_nothing() -> None:
     assert not (await world.ask(100, 1)).refusals
 
 
-async def test_who_tries_again_is_not_refused_because_of_the_first_attempt() -> None:
-    """Such as after a quota has refused the claim."""
+async def test_retry_is_not_denied_because_of_the_first_attempt() -> None:
+    """Such as after a quota has rejected the claim."""
     world = World(is_brisk=True)
 
     assert not (await world.ask(60, 0, name="train")).refusals
@@ -277,7 +277,7 @@ async def test_a_claim_that_is_gone_before_anybody_saw_it_takes_nothing() -> Non
     assert not (await world.ask(60, 1, name="next")).refusals
 
 
-async def test_a_template_is_refused_only_if_none_of_its_claims_can_ever_fit() -> None:
+async def test_a_template_is_rejected_only_if_none_of_its_claims_can_ever_fit() -> None:
     world = World(is_brisk=True)
     await world.ask(60, 0)
 
@@ -287,7 +287,7 @@ async def test_a_template_is_refused_only_if_none_of_its_claims_can_ever_fit() -
     )
 
 
-async def test_a_malformed_budget_refuses_claims_and_says_why() -> None:
+async def test_a_malformed_budget_rejects_claims_and_says_why() -> None:
     world = World(is_brisk=True)
     world.api.budget = "100"
 
@@ -302,8 +302,8 @@ async def test_a_malformed_budget_refuses_claims_and_says_why() -> None:
     )
 
 
-async def test_nobody_gets_room_while_the_size_of_a_claim_is_not_known() -> None:
-    """Templates are let through: their claims are judged when they are created."""
+async def test_no_claim_is_admitted_while_the_size_of_a_claim_is_unknown() -> None:
+    """Templates are admitted, because their claims are validated when they are created."""
     world = World(is_brisk=True)
     words = "the GPU budget of namespace team-a cannot be evaluated: claim whole: no GPU is known yet"
     assert (await world.ask(UNKNOWN, 0, name="whole")).refusals == (words,)

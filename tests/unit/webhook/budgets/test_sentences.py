@@ -1,4 +1,4 @@
-"""What somebody reads whose claim exceeds the budget."""
+"""The message for a claim that exceeds the budget."""
 
 from __future__ import annotations
 
@@ -55,7 +55,9 @@ TAKEN = {"b": _amount(40, 10), "a": _amount(80, 10), "d": _amount(10, 10), "c": 
         (_amount(20, 30), GpuBudget(namespace="team-a", memory_bytes=200 * GIB), []),
     ],
 )
-def test_a_refusal_says_who_has_what_and_how_much_would_fit(asked: Amount, budget: GpuBudget, sentences: list[str]) -> None:
+def test_denial_names_the_holders_their_amounts_and_how_much_would_fit(
+    asked: Amount, budget: GpuBudget, sentences: list[str]
+) -> None:
     assert list(explain_over_budget(asked, budget, TAKEN)) == sentences
 
 

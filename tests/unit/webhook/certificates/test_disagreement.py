@@ -1,4 +1,4 @@
-"""The Secret and the webhook configurations stay bounded in size and in write rate, whoever disagrees about them."""
+"""The Secret and the webhook configurations stay bounded in size and in write rate, even if their writers disagree."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ async def test_replicas_with_different_clocks_agree_on_a_certificate_that_the_ap
     assert len(bench.server.versions(VALIDATING)) == 3  # the manifest's, one with paths, and one with the CA
     stored = x509.load_pem_x509_certificate(secret(bench, "tls.crt"))
     assert stored.not_valid_before_utc < bench.server.now() < stored.not_valid_after_utc
-    assert [one.metric("end_seconds") for one in replicas] == [stored.not_valid_after_utc.timestamp()] * 2
+    assert [replica.metric("end_seconds") for replica in replicas] == [stored.not_valid_after_utc.timestamp()] * 2
     assert [replica.certificates.fault for replica in replicas] == [None, None]
 
 
@@ -183,15 +183,15 @@ async def test_reverted_configuration_is_updated_twice_a_minute_by_each_replica_
         replicas = [await start(bench), await start(bench)]
         await bench.time.advance(620)
 
-    assert sum("path" in one["webhooks"][0]["clientConfig"]["service"] for one in bench.server.versions(VALIDATING)) == 60
-    assert [one["resource"] for one in logs if one["event"] == PACED] == [f"{VALIDATING}/vgpu-manager"] * 2
-    assert [one.metric("fault") for one in replicas] == [1, 1]
+    assert sum("path" in version["webhooks"][0]["clientConfig"]["service"] for version in bench.server.versions(VALIDATING)) == 60
+    assert [entry["resource"] for entry in logs if entry["event"] == PACED] == [f"{VALIDATING}/vgpu-manager"] * 2
+    assert [replica.metric("fault") for replica in replicas] == [1, 1]
 
     is_reverting = False
     await bench.time.advance(30)
     assert bundle(bench) == secret(bench, "ca.crt")
     await bench.time.advance(310)
-    assert [one.metric("fault") for one in replicas] == [0, 0]
+    assert [replica.metric("fault") for replica in replicas] == [0, 0]
 
 
 async def test_reverted_configuration_delays_neither_the_others_nor_a_renewal_for_ever(bench: Bench, tmp_path: Path) -> None:
@@ -218,12 +218,12 @@ async def test_reverted_secret_gets_a_certificate_every_ten_minutes_from_each_re
         replicas = [await start(bench), await start(bench)]
         await bench.time.advance(1300)
 
-    assert sum("data" in one for one in bench.server.versions("secrets")) == 14
+    assert sum("data" in version for version in bench.server.versions("secrets")) == 14
     assert bundle(bench).count(b"BEGIN") == 9
-    assert [(one["event"], one["resource"]) for one in logs if one["log_level"] != "info"] == [
+    assert [(entry["event"], entry["resource"]) for entry in logs if entry["log_level"] != "info"] == [
         (PACED, "secrets/vgpu-webhook")
     ] * 2
-    assert [(one.certificates.fault, one.metric("fault")) for one in replicas] == [(None, 1)] * 2
+    assert [(replica.certificates.fault, replica.metric("fault")) for replica in replicas] == [(None, 1)] * 2
 
 
 async def test_path_from_a_clock_that_was_ahead_is_replaced_only_at_the_start(bench: Bench) -> None:

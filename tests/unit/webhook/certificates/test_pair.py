@@ -75,7 +75,7 @@ def test_new_certificate_inherits_the_validity_only_of_one_of_ours(is_ours: bool
     assert (made.not_valid_before_utc.year, made.not_valid_after_utc.year) == years
 
 
-def test_parts_that_cannot_be_used_are_refused_with_the_file_and_the_reason() -> None:
+def test_unusable_parts_are_rejected_with_the_file_and_the_reason() -> None:
     made, other = make_pair(_HOST, _NOW), make_pair(_HOST, _NOW)
 
     with pytest.raises(BadCertificate, match=r"^tls\.key is not the key of the certificate in tls\.crt$"):

@@ -84,7 +84,9 @@ def stored(bench: Bench) -> str:
 async def test_replicas_that_start_together_serve_the_same_certificate(bench: Bench) -> None:
     replicas = await asyncio.gather(start(bench), start(bench))
 
-    assert [(one.handshake(), one.certificates.fault, one.fault_metric) for one in replicas] == [(stored(bench), None, 0)] * 2
+    assert [(replica.handshake(), replica.certificates.fault, replica.fault_metric) for replica in replicas] == [
+        (stored(bench), None, 0)
+    ] * 2
 
 
 async def test_certificate_that_is_not_due_is_reused_and_trusted_after_a_restart(bench: Bench, calendar: Calendar) -> None:
@@ -103,10 +105,10 @@ async def test_due_certificate_is_renewed_and_served_once_api_servers_trust_it(b
     calendar.day = 186
     await bench.time.advance(6)
     assert stored(bench) != first
-    assert [one.handshake() for one in replicas] == [first] * 2
+    assert [replica.handshake() for replica in replicas] == [first] * 2
 
     await bench.time.advance(5)
-    assert [one.handshake() for one in replicas] == [stored(bench)] * 2
+    assert [replica.handshake() for replica in replicas] == [stored(bench)] * 2
 
 
 @pytest.mark.parametrize("content", ["", "x", "Z2FyYmFnZQ=="])

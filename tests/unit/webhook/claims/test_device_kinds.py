@@ -36,8 +36,8 @@ def of_model(name: str, wanted: Object) -> Object:
 
 
 async def start(bench: Bench, *slices: Object) -> None:
-    for one in slices:
-        bench.server.put("resourceslices", one)
+    for resource_slice in slices:
+        bench.server.put("resourceslices", resource_slice)
     await bench.start_view()
 
 
@@ -76,7 +76,7 @@ async def test_claim_that_one_pool_or_alternative_serves_gets_no_warning(bench: 
     alternatives = [{"name": "share", **of_model(H100, devices())}, {"name": "whole", **devices("gpu-manager")}]
     either["spec"]["devices"]["requests"] = [{"name": "gpu", "firstAvailable": alternatives}]
 
-    assert [await create(bench, one) for one in (claim(a=devices(), b=devices("gpu-manager")), either)] == [
+    assert [await create(bench, document) for document in (claim(a=devices(), b=devices("gpu-manager")), either)] == [
         AdmissionResponse()
     ] * 2
 

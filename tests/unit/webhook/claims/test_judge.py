@@ -24,7 +24,7 @@ async def create(bench: Bench, document: Object, *, larger_gpus_may_come: bool =
     judge = ClaimValidator(bench.view, larger_gpus_may_come=larger_gpus_may_come)
     answer = await judge(creation("resourceclaims", document))
     of_template = await judge(creation("resourceclaimtemplates", template_of(document)))
-    assert of_template.refusals == tuple(one.replace("spec.devices", "spec.spec.devices") for one in answer.refusals)
+    assert of_template.refusals == tuple(message.replace("spec.devices", "spec.spec.devices") for message in answer.refusals)
     assert of_template.warnings == answer.warnings
     return answer
 
@@ -136,14 +136,14 @@ async def test_mps_is_admitted_for_whole_gpus_and_rejected_for_a_share(bench: Be
 
 
 async def test_more_shares_than_a_node_has_gpus_get_a_warning(bench: Bench) -> None:
-    one = devices(memory="1Gi", cores="10")
-    two = one | {"count": 2}
+    share = devices(memory="1Gi", cores="10")
+    two = share | {"count": 2}
     warning = (
         "request a needs 2 GPUs on one node, but no node has more than 1: since Kubernetes 1.36, the shares of a request are on "
         "different GPUs; use one request per share"
     )
     assert await create(bench, claim(a=two)) == AdmissionResponse(warnings=(warning,))
-    assert await create(bench, claim(a=[two, one])) == await create(bench, claim(a=one, b=one)) == AdmissionResponse()
+    assert await create(bench, claim(a=[two, share])) == await create(bench, claim(a=share, b=share)) == AdmissionResponse()
 
     await bench.put("resourceslices", slice_of("node-b", gpu(0), gpu(1)))
 

@@ -32,8 +32,8 @@ MPS = {"strategy": "MPS"}
 
 @pytest.fixture(autouse=True)
 async def aliases(bench: Bench) -> None:
-    for one in yaml.safe_load_all(ALIASES.read_text()):
-        bench.server.put("deviceclasses", one)
+    for device_class in yaml.safe_load_all(ALIASES.read_text()):
+        bench.server.put("deviceclasses", device_class)
     bench.server.put("resourceslices", slice_of("node-a", gpu(0)))
     await bench.start_view()
 
@@ -49,7 +49,7 @@ async def create_template(bench: Bench, document: Object) -> AdmissionResponse:
 async def mutated(bench: Bench, review: Review) -> Object:
     """The claim as the validators receive it."""
     patch = (await ClaimTranslation(bench.view)(review)).patch
-    assert [(one["op"], one["path"]) for one in patch] in ([], [("replace", "/spec")])
+    assert [(operation["op"], operation["path"]) for operation in patch] in ([], [("replace", "/spec")])
     return {**review.object, "spec": patch[0]["value"]} if patch else dict(review.object)
 
 
@@ -67,7 +67,7 @@ def prepared_devices(device_class: str, entry: Object) -> list[str]:
     """What dra-plugin reads from the allocated claim."""
     document = allocated(claim_with(device_class, config=[entry]), {"a": "gpu-0"})
     document["status"]["allocation"]["devices"]["config"] = [{"source": "FromClaim", **entry}]
-    return [one.device for one in parse_allocation(document, expected_uid=document["metadata"]["uid"]).results]
+    return [result.device for result in parse_allocation(document, expected_uid=document["metadata"]["uid"]).results]
 
 
 @pytest.mark.parametrize(("alias", "original"), [(GPU, "gpu-manager"), (MIG, "mig-manager")])

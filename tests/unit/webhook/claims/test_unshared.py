@@ -1,4 +1,4 @@
-"""Without DRAConsumableCapacity, whoever requests a share is warned that it takes a whole GPU."""
+"""Without DRAConsumableCapacity, a request for a share gets a warning that it takes a whole GPU."""
 
 from __future__ import annotations
 

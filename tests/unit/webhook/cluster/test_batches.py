@@ -18,12 +18,12 @@ class Name(str):
 async def test_namespace_is_forgotten_after_its_last_review() -> None:
     async def double(_namespace: str, items: Sequence[int]) -> list[int]:
         await asyncio.sleep(0)
-        return [2 * one for one in items]
+        return [2 * item for item in items]
 
     batches, names = Batches(double), [Name("ci-1")]
     kept = weakref.ref(names[0])
 
-    assert await asyncio.gather(*(batches.verdict(names[0], one) for one in (1, 2, 3))) == [2, 4, 6]
+    assert await asyncio.gather(*(batches.verdict(names[0], item) for item in (1, 2, 3))) == [2, 4, 6]
     names.clear()
 
     assert kept() is None

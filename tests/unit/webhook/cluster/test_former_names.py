@@ -30,4 +30,4 @@ def test_device_is_built_from_plain_values() -> None:
     device = selectors.device(DRIVER, attributes, {"memory": "8Gi"}, is_shared=True)
 
     assert isinstance(device, selectors.Device)
-    assert [selectors.matches([one], device) for one in expressions] == [True, True, False]
+    assert [selectors.matches([expression], device) for expression in expressions] == [True, True, False]

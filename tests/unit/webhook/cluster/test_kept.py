@@ -22,18 +22,18 @@ def result(document: Document) -> Document:
 
 
 def test_claims_from_one_template_share_their_equal_parts() -> None:
-    one, other = kept("one"), kept("other")
+    first, other = kept("one"), kept("other")
 
-    assert one["spec"] is other["spec"]
-    assert one["metadata"]["labels"] is other["metadata"]["labels"]
-    assert result(one)["consumedCapacity"] is result(other)["consumedCapacity"]
-    assert result(one)["driver"] is result(other)["driver"]
+    assert first["spec"] is other["spec"]
+    assert first["metadata"]["labels"] is other["metadata"]["labels"]
+    assert result(first)["consumedCapacity"] is result(other)["consumedCapacity"]
+    assert result(first)["driver"] is result(other)["driver"]
 
 
 def test_claims_that_differ_keep_their_own_values() -> None:
-    one, other = kept("one"), kept("other", gib=16, count=2)
+    first, other = kept("one"), kept("other", gib=16, count=2)
 
-    assert [each["spec"]["devices"]["requests"][0]["exactly"]["count"] for each in (one, other)] == [1, 2]
+    assert [document["spec"]["devices"]["requests"][0]["exactly"]["count"] for document in (first, other)] == [1, 2]
     assert other["metadata"] == {"namespace": "default", "name": "other", "labels": {"team": "a"}}
     assert other["status"]["reservedFor"] == [{"resource": "pods", "name": "other-pod", "uid": "other-pod"}]
     assert result(other) == {

@@ -18,7 +18,11 @@ def pod(name: str, node: str) -> Object:
 async def watch_pods(bench: Bench, *, fields: str = "") -> tuple[WatchCache[str], Changes]:
     changes: Changes = []
     watched = WatchCache[str](
-        bench.api, "/api/v1/pods", lambda one: one["spec"]["nodeName"], fields=fields, on_change=lambda *one: changes.append(one)
+        bench.api,
+        "/api/v1/pods",
+        lambda pod: pod["spec"]["nodeName"],
+        fields=fields,
+        on_change=lambda *args: changes.append(args),
     )
     await bench.start({"pods": watched.serve()})
     return watched, changes
@@ -147,10 +151,10 @@ async def test_relist_keeps_no_second_copy_of_an_unchanged_object(bench: Bench) 
     discarded: list[str] = []
     discarded_before_last: list[str] = []
 
-    def keep(one: Object) -> Kept:
-        if one["metadata"]["name"] == "last":
+    def keep(document: Object) -> Kept:
+        if document["metadata"]["name"] == "last":
             discarded_before_last.extend(discarded)
-        return Kept(name=one["metadata"]["name"])
+        return Kept(name=document["metadata"]["name"])
 
     bench.server.put("pods", pod("first", "a"))
     watched = WatchCache(bench.api, "/api/v1/pods", keep)

@@ -47,7 +47,7 @@ def test_init_containers_do_not_add_to_the_claims(inits: Any, apps: Any, expecte
 
     assert claims(found) == expected
     assert other_warnings(found) == (tuple(map(Mentions, warning.split("|"))) if warning else ())
-    assert [len(one["resources"]["claims"]) for one in found.patch[-1]["value"]["initContainers"]] == [1] * len(inits)
+    assert [len(container["resources"]["claims"]) for container in found.patch[-1]["value"]["initContainers"]] == [1] * len(inits)
 
 
 def test_init_container_joins_the_claim_that_grows_least_on_the_largest_gpu() -> None:

@@ -93,7 +93,7 @@ async def test_scheduler_policies_get_a_warning_only_without_packing(bench: Benc
         creation("pods", document)
     )
 
-    assert sum("scheduler-policy" in one for one in answer.warnings) == expected
+    assert sum("scheduler-policy" in warning for warning in answer.warnings) == expected
 
 
 async def test_invalid_amount_is_rejected(mutator: LegacyConverter) -> None:
@@ -121,14 +121,14 @@ async def test_patch_keeps_other_claims_and_containers_and_warns_about_what_it_d
 
     answer = await mutator.judge(creation("pods", document))
 
-    assert [(one["op"], one["path"]) for one in answer.patch] == [
+    assert [(operation["op"], operation["path"]) for operation in answer.patch] == [
         ("add", "/metadata/labels"),
         ("add", "/metadata/annotations"),
         ("replace", "/spec"),
     ]
     main, proxy = answer.patch[2]["value"]["containers"]
     assert (main["resources"]["claims"], proxy) == ([{"name": "nic"}, {"name": "main"}], {"name": "proxy"})
-    assert ["nvidia.com/priority" in one for one in answer.warnings] == [True]
+    assert ["nvidia.com/priority" in warning for warning in answer.warnings] == [True]
 
 
 async def test_applying_the_manifest_again_only_removes_the_legacy_names(mutator: LegacyConverter) -> None:
@@ -166,7 +166,7 @@ async def test_topology_preference_fits_the_largest_gpu_sizes_into_eight_alterna
 
     request = stored_request(bench)
     assert request["name"] == "vgpu"
-    assert [one["capacity"]["requests"]["memory"] for one in request["firstAvailable"]] == [
+    assert [option["capacity"]["requests"]["memory"] for option in request["firstAvailable"]] == [
         "2000Mi",
         "3000Mi",
         "4000Mi",

@@ -27,7 +27,9 @@ NODE = {"key": "metadata.name", "operator": "In", "values": ["node-a"]}
 
 def selectors(found: Changes) -> list[str]:
     request = found.templates[0]["spec"]["spec"]["devices"]["requests"][0]["exactly"]
-    return [one["cel"]["expression"].replace("device.attributes['manager.nvidia.com'].", "") for one in request["selectors"]]
+    return [
+        selector["cel"]["expression"].replace("device.attributes['manager.nvidia.com'].", "") for selector in request["selectors"]
+    ]
 
 
 def affinity(*terms: Object) -> Object:
@@ -213,7 +215,7 @@ def test_unchanged_meaning_gets_no_warning(document: Object) -> None:
     ],
 )
 def test_share_without_cores_warns_that_it_reserves_some(document: Object, settings: str, percents: list[int]) -> None:
-    assert [one for one in convert(document, settings).remarks if one.startswith("container")] == [
+    assert [remark for remark in convert(document, settings).remarks if remark.startswith("container")] == [
         f"container main sets no cores, but a share needs some: it reserves {percent} % of a GPU's compute, and is not "
         "throttled; set cores to choose the amount"
         for percent in percents
@@ -299,7 +301,7 @@ def test_reinvocation_converts_only_new_containers() -> None:
 
     again = converted(document)
 
-    assert [one["name"] for one in again["spec"]["resourceClaims"]] == ["main", "injected"]
+    assert [claim["name"] for claim in again["spec"]["resourceClaims"]] == ["main", "injected"]
     assert json.loads(again["metadata"]["annotations"]["manager.nvidia.com/old-names"]) == {
         "main": {"nvidia.com/gpumem": "3000"},
         "injected": {"nvidia.com/gpumem": "1000"},

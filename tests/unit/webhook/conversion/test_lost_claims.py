@@ -63,7 +63,10 @@ class Admission:
             if name := entry.get("resourceClaimTemplateName"):
                 (request,) = self.bench.server.get("resourceclaimtemplates", name, "lab")["spec"]["spec"]["devices"]["requests"]
                 memory[entry["name"]] = request["exactly"]["capacity"]["requests"]["memory"]
-        used = {one["name"]: [claim["name"] for claim in one["resources"].get("claims", ())] for one in containers(document)}
+        used = {
+            container["name"]: [claim["name"] for claim in container["resources"].get("claims", ())]
+            for container in containers(document)
+        }
         assert memory.keys() <= {entry for entries in used.values() for entry in entries}
         return {name: [memory.get(entry, entry) for entry in entries] for name, entries in used.items()}
 
@@ -98,16 +101,16 @@ def with_annotation(document, key, value):
 
 def with_defaults(defaults, document):
     changed = deepcopy(document)
-    for one in containers(changed):
+    for container in containers(changed):
         for kind in ("limits", "requests"):
-            one["resources"][kind] = defaults | one["resources"].get(kind, {})
+            container["resources"][kind] = defaults | container["resources"].get(kind, {})
     return changed
 
 
 def without_references(document):
     changed = deepcopy(document)
-    for one in containers(changed):
-        one["resources"].pop("claims", None)
+    for container in containers(changed):
+        container["resources"].pop("claims", None)
     return changed
 
 
@@ -305,9 +308,9 @@ async def test_default_replaces_neither_a_dropped_share_nor_an_opt_out(admission
     document = pod(box("main", admission.mib(768)), box("off", {admission.count: "0"}), box("default", {}))
     first = await admission.mutated(limit_ranger(with_annotation(document, admission.mark, "{}") if is_copy else document))
 
-    results = [await admission.mutated(limit_ranger(one)) for one in (first, without_both(first))]
+    results = [await admission.mutated(limit_ranger(document)) for document in (first, without_both(first))]
 
-    assert [admission.shares(one) for one in results] == [{"main": ["768Mi"], "off": [], "default": ["300Mi"]}] * 2
+    assert [admission.shares(document) for document in results] == [{"main": ["768Mi"], "off": [], "default": ["300Mi"]}] * 2
     assert results == [first, first]
 
 
@@ -328,7 +331,7 @@ async def test_resize_ignores_only_the_defaults(admission):
     resized = admission.limit_range(admission.mib(300))(stored)
     other = with_defaults(admission.mib(400), stored)
 
-    answers = [await admission.judge.judge(update("pods/resize", stored, one)) for one in (resized, other)]
+    answers = [await admission.judge.judge(update("pods/resize", stored, document)) for document in (resized, other)]
 
     assert (patched(resized, answers[0].patch), answers[0].warnings) == (stored, ())
     assert answers[1].patch == ()

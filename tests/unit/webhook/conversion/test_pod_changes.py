@@ -26,7 +26,7 @@ def changes(document: Mapping[str, Any], *, gpus: tuple[int, ...] = (80 * _GIB,)
 
 def spec(found: Changes) -> dict[str, Any]:
     """The pod's new spec."""
-    (changed,) = [one["value"] for one in found.patch if one["path"] == "/spec"]
+    (changed,) = [operation["value"] for operation in found.patch if operation["path"] == "/spec"]
     return dict(changed)
 
 
@@ -88,7 +88,7 @@ def test_a_pod_of_vgpu_manager_gets_a_claim_and_no_longer_asks_by_the_old_names(
         "requests": {"cpu": "1"},
         "claims": [{"name": "main"}],
     }
-    assert [one["value"] for one in found.patch[:2]] == [
+    assert [operation["value"] for operation in found.patch[:2]] == [
         {"app": "trainer", "manager.nvidia.com/old-names": "vgpu-manager"},
         {
             "manager.nvidia.com/old-names": '{"main": {"nvidia.com/vgpu-cores": "10", "nvidia.com/vgpu-memory": "1024", '
@@ -162,7 +162,7 @@ def test_a_preferred_topology_is_given_up_where_no_node_has_it() -> None:
 
     devices = template["spec"]["spec"]["devices"]
     wishes = devices["requests"][0]["firstAvailable"]
-    assert [one["name"] for one in wishes] == ["wish-0", "wish-1"]
+    assert [option["name"] for option in wishes] == ["wish-0", "wish-1"]
     assert {**wishes[0], "name": ""} == {**wishes[1], "name": ""}
     assert devices["constraints"] == [
         {"requests": ["vgpu/wish-0"], "matchAttribute": "resource.kubernetes.io/numaNode"},
@@ -174,7 +174,7 @@ def test_link_topology_prefers_an_nvlink_group_and_then_a_pcie_root() -> None:
     (template,) = changes(pod(box(vgpu_number=2), annotations={"nvidia.com/device-topology-mode": "link"})).templates
 
     devices = template["spec"]["spec"]["devices"]
-    assert [one["name"] for one in devices["requests"][0]["firstAvailable"]] == ["wish-0", "wish-1", "wish-2"]
+    assert [option["name"] for option in devices["requests"][0]["firstAvailable"]] == ["wish-0", "wish-1", "wish-2"]
     assert devices["constraints"] == [
         {"requests": ["vgpu/wish-0"], "matchAttribute": "manager.nvidia.com/nvlinkGroup"},
         {"requests": ["vgpu/wish-1"], "matchAttribute": "resource.kubernetes.io/pcieRoot"},
@@ -185,7 +185,7 @@ def test_link_topology_prefers_an_nvlink_group_and_then_a_pcie_root() -> None:
 def test_a_percentage_of_the_memory_is_another_amount_on_each_size_of_gpu() -> None:
     wishes = request(pod(box(gpu=1, gpumem_percentage=50, gpucores=30)), gpus=(80 * _GIB, 24 * _GIB, 80 * _GIB))["firstAvailable"]
 
-    assert [(one["capacity"]["requests"], one["selectors"][0]["cel"]["expression"]) for one in wishes] == [
+    assert [(option["capacity"]["requests"], option["selectors"][0]["cel"]["expression"]) for option in wishes] == [
         (
             {"cores": "30", "memory": "12288Mi"},
             "device.capacity['manager.nvidia.com'].memory.compareTo(quantity('24576Mi')) == 0",
@@ -203,7 +203,7 @@ def test_annotations_choose_gpus_by_type_and_uuid() -> None:
     selectors = request(pod(box(gpu=1, gpumem=3000), annotations=annotations))["exactly"]["selectors"]
 
     attributes = "device.attributes['manager.nvidia.com']"
-    assert [one["cel"]["expression"] for one in selectors] == [
+    assert [selector["cel"]["expression"] for selector in selectors] == [
         f'["a100", "nvidia v100"].exists(word, {attributes}.productName.lowerAscii().contains(word))',
         f'!["gpu-03f69c50"].exists(word, {attributes}.uuid.lowerAscii().contains(word))',
     ]
@@ -254,9 +254,12 @@ def test_each_container_has_a_claim_and_an_init_container_uses_that_of_one_that_
 
     found = changes(document)
 
-    large, small = (one["metadata"]["name"] for one in found.templates)
+    large, small = (template["metadata"]["name"] for template in found.templates)
     changed = spec(found)
-    used = {one["name"]: one["resources"]["claims"] for one in (*changed["initContainers"], *changed["containers"][:2])}
+    used = {
+        container["name"]: container["resources"]["claims"]
+        for container in (*changed["initContainers"], *changed["containers"][:2])
+    }
     assert used == {
         "prepare": [{"name": "a"}],
         "sidecar": [{"name": "sidecar"}],
@@ -264,7 +267,7 @@ def test_each_container_has_a_claim_and_an_init_container_uses_that_of_one_that_
         "a": [{"name": "a"}],
         "b": [{"name": "b"}],
     }
-    assert {one["name"]: one["resourceClaimTemplateName"] for one in changed["resourceClaims"]} == {
+    assert {claim["name"]: claim["resourceClaimTemplateName"] for claim in changed["resourceClaims"]} == {
         "a": small,
         "b": large,
         "sidecar": large,
@@ -277,7 +280,7 @@ def test_claims_that_the_pod_has_stay_and_keep_their_names() -> None:
 
     changed = spec(changes(pod(box(vgpu_number=1), resourceClaims=[own])))
 
-    assert [one["name"] for one in changed["resourceClaims"]] == ["main", "vgpu-0"]
+    assert [claim["name"] for claim in changed["resourceClaims"]] == ["main", "vgpu-0"]
     assert changed["containers"][0]["resources"]["claims"] == [{"name": "vgpu-0"}]
 
 
@@ -326,8 +329,8 @@ def test_a_pod_that_asks_for_nothing_by_old_names_stays_as_it_is(document: Any) 
 def test_nvidia_com_gpu_is_hamis_where_another_container_asks_by_hamis_names() -> None:
     found = changes(pod(box("share", gpu=1, gpumem=8192), box("whole", gpu=1)))
 
-    assert [one["resources"]["limits"] for one in spec(found)["containers"]] == [{"cpu": "2"}, {"cpu": "2"}]
-    assert [one["name"] for one in spec(found)["resourceClaims"]] == ["share", "whole"]
+    assert [container["resources"]["limits"] for container in spec(found)["containers"]] == [{"cpu": "2"}, {"cpu": "2"}]
+    assert [claim["name"] for claim in spec(found)["resourceClaims"]] == ["share", "whole"]
 
 
 def test_nvidia_com_gpu_is_hamis_where_an_annotation_of_hami_says_so() -> None:
@@ -358,7 +361,9 @@ def test_nvidia_com_gpu_is_hamis_where_an_annotation_of_hami_says_so() -> None:
         ),
     ],
 )
-def test_what_no_claim_can_say_is_refused_with_the_place_and_what_is_allowed(container: Any, refusal: str) -> None:
+def test_value_that_no_claim_can_express_is_rejected_with_its_location_and_the_allowed_values(
+    container: Any, refusal: str
+) -> None:
     with pytest.raises(MalformedInput) as caught:
         changes(pod(container), gpus=())
 

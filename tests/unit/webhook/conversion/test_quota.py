@@ -271,7 +271,7 @@ async def test_replicas_that_calculate_different_usage_settle_on_the_higher(benc
         assert bench.server.requests.count("update resourcequotas") == 2  # the resync lowers it once
 
     assert await shown(bench) == {key: "100"}
-    assert [(one["log_level"], one["namespace"]) for one in logs] == [("warning", "lab")]
+    assert [(entry["log_level"], entry["namespace"]) for entry in logs] == [("warning", "lab")]
     bench.server.delete("pods", "a", "lab")
     assert await shown(bench) == {key: "0"}
 
@@ -296,8 +296,8 @@ async def test_usage_that_is_always_reset_is_restored_every_10_s_but_follows_pod
             set_quota(bench, {MEMORY: "4k"}, {MEMORY: "0"})
             await bench.time.advance(1)
 
-    assert [bench.server.requests.count(one) for one in ("update resourcequotas", "list pods")] == [39, 39]
-    assert [(one["log_level"], one["resource"]) for one in logs] == [("warning", "namespaces/lab/resourcequotas")]
+    assert [bench.server.requests.count(request) for request in ("update resourcequotas", "list pods")] == [39, 39]
+    assert [(entry["log_level"], entry["resource"]) for entry in logs] == [("warning", "namespaces/lab/resourcequotas")]
     await bench.put("pods", await replica.converted("b"))
     await bench.time.advance(1)
     assert bench.server.get("resourcequotas", "gpus", "lab")["status"]["used"] == {MEMORY: "6000"}

@@ -121,7 +121,9 @@ async def test_no_template_is_created_in_a_namespace_that_opted_out(bench: Bench
 async def test_generated_claims_are_excluded_from_backups(bench: Bench, mutator: LegacyConverter) -> None:
     await created(mutator, manifest())
 
-    assert [one["metadata"]["labels"] for one in templates(bench).values()] == [{"velero.io/exclude-from-backup": "true"}]
+    assert [template["metadata"]["labels"] for template in templates(bench).values()] == [
+        {"velero.io/exclude-from-backup": "true"}
+    ]
 
 
 async def test_pod_that_is_created_from_its_stored_form_goes_through_the_scheduler(mutator: LegacyConverter) -> None:
@@ -195,7 +197,7 @@ async def test_reinvocation_keeps_the_affinity_for_the_node_name(mutator: Legacy
     copy = await created(mutator, sent_by_client(first, nodeName="node-a"))
 
     assert required_terms(copy) == [ON_NODE_A]
-    assert [await created(mutator, one) for one in (first, copy)] == [first, copy]
+    assert [await created(mutator, document) for document in (first, copy)] == [first, copy]
 
 
 @pytest.mark.parametrize("node", ["", "node-a"])

@@ -145,7 +145,7 @@ def test_each_conversion_leaves_the_resources_of_the_other() -> None:
 
     assert "nvidia.com/gpumem" in converted(document)["spec"]["containers"][1]["resources"]["limits"]
     assert MEMORY in converted(document, LEGACY)["spec"]["containers"][0]["resources"]["limits"]
-    assert [one["name"] for one in converted(converted(document, LEGACY))["spec"]["resourceClaims"]] == ["old", "main"]
+    assert [claim["name"] for claim in converted(converted(document, LEGACY))["spec"]["resourceClaims"]] == ["old", "main"]
 
 
 def test_container_whose_legacy_names_were_converted_first_is_rejected() -> None:
@@ -159,7 +159,7 @@ def test_zero_means_no_gpu_and_stays_so_that_no_default_replaces_it() -> None:
 
     result = converted(document)
 
-    assert [one["resources"]["limits"] for one in result["spec"]["containers"][1:]] == [
+    assert [container["resources"]["limits"] for container in result["spec"]["containers"][1:]] == [
         {"cpu": "1", MEMORY: "0"},
         {"cpu": "1", COUNT: "0"},
     ]
@@ -174,7 +174,7 @@ def test_init_container_uses_the_claim_of_the_app_and_a_sidecar_gets_its_own() -
 
     spec = converted(document)["spec"]
 
-    assert [one["resources"]["claims"] for one in spec["initContainers"]] == [[{"name": "cache"}], [{"name": "main"}]]
+    assert [container["resources"]["claims"] for container in spec["initContainers"]] == [[{"name": "cache"}], [{"name": "main"}]]
     assert changes(document).remarks == ()
 
 
@@ -304,7 +304,7 @@ async def test_dry_run_rejects_a_privileged_pod_although_its_template_is_not_cre
         document = patched(document, (await converter.judge(creation("pods", document, is_dry_run=True))).patch)
 
     answer = await PodValidator(ClaimFinder(bench.api, bench.view), bench.view, rules).judge_new_pod(
-        creation("pods", document, is_dry_run=True), planners=[one.plan_templates for one in converters]
+        creation("pods", document, is_dry_run=True), planners=[converter.plan_templates for converter in converters]
     )
 
     assert answer.refusals == (Mentions("container main of pod lab/train", "privileged"),)

@@ -42,7 +42,7 @@ def converted(document: Object, given: ConversionContext = GIVEN) -> Object:
 
 
 def counts(document: Object) -> list[int]:
-    return [one["spec"]["spec"]["devices"]["requests"][0]["exactly"]["count"] for one in changes(document).templates]
+    return [template["spec"]["spec"]["devices"]["requests"][0]["exactly"]["count"] for template in changes(document).templates]
 
 
 def resources(document: Object, index: int = 0) -> Object:
@@ -126,7 +126,7 @@ def test_init_container_reuses_the_share_or_gets_a_warning_about_its_whole_gpu()
 
     inits = converted(document)["spec"]["initContainers"]
 
-    assert [(one["resources"]["limits"], one["resources"].get("claims")) for one in inits] == [
+    assert [(container["resources"]["limits"], container["resources"].get("claims")) for container in inits] == [
         ({}, [{"name": "cache"}]),
         ({}, [{"name": "main"}]),
         ({GPU: "1"}, None),
@@ -147,7 +147,7 @@ def test_conversion_of_legacy_names_leaves_the_count(settings: str, more: Object
     with_default = converted(document)
     resources(with_default)["limits"][GPU] = "1"
 
-    assert [plan_changes(one, "lab", legacy) for one in (document, with_default)] == [None, None]
+    assert [plan_changes(variant, "lab", legacy) for variant in (document, with_default)] == [None, None]
 
 
 def test_container_with_hamis_names_may_be_in_the_same_pod_but_not_the_same_container() -> None:
@@ -180,7 +180,7 @@ def test_count_survives_the_loss_of_the_claims_and_of_the_template() -> None:
 
 def test_manifest_can_be_applied_again_but_not_with_another_count() -> None:
     stored = converted(pod(box(TWO)))
-    same, other = ({**stored, "spec": {**stored["spec"], "containers": [box(one)]}} for one in (TWO, TWO | {GPU: "1"}))
+    same, other = ({**stored, "spec": {**stored["spec"], "containers": [box(limits)]}} for limits in (TWO, TWO | {GPU: "1"}))
 
     assert patched(same, plan_reapply(same, stored, SETTINGS)) == stored
     assert list(explain_change(other, stored)) == [
@@ -199,7 +199,7 @@ def test_resize_of_the_cpu_does_not_get_the_default_gpu_of_a_limit_range() -> No
 def test_quotas_count_the_shares_and_no_whole_gpu() -> None:
     hard = {f"requests.{name}": "100Gi" for name in (MEMORY, COUNT, GPU)}
     quotas = [{"metadata": {"name": "gpus"}, "spec": {"hard": hard}}]
-    short, legacy = (Accounting(settings=one, unit_mib=1, gpu_bytes=lambda _: 80 << 30) for one in (SETTINGS, DEFAULTS))
+    short, legacy = (Accounting(settings=settings, unit_mib=1, gpu_bytes=lambda _: 80 << 30) for settings in (SETTINGS, DEFAULTS))
     stored = converted(pod(box(TWO)))
 
     assert short.charges(stored, quotas) == {("gpus", f"requests.{MEMORY}"): 16 << 30, ("gpus", f"requests.{COUNT}"): 2}

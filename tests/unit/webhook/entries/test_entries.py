@@ -33,7 +33,7 @@ async def start(bench: Bench) -> WebhookEntries:
 
 
 def clients(bench: Bench, resource: str = VALIDATING) -> list[Object]:
-    return [one["clientConfig"] for one in bench.server.get(resource, "vgpu-manager")["webhooks"]]
+    return [entry["clientConfig"] for entry in bench.server.get(resource, "vgpu-manager")["webhooks"]]
 
 
 def path_of_pods(bench: Bench) -> str:
@@ -48,9 +48,9 @@ async def test_every_webhook_gets_the_ca_bundle_and_a_path_that_all_replicas_ser
     await replicas[0].publish_authority(AUTHORITY)
 
     found = clients(bench) + clients(bench, MUTATING)
-    assert [base64.b64decode(one["caBundle"]) for one in found] == [AUTHORITY] * 3
+    assert [base64.b64decode(client["caBundle"]) for client in found] == [AUTHORITY] * 3
     for replica in replicas:
-        assert [await replica.subject_at(one["service"]["path"]) for one in found] == ["pods", "claims", "old-names"]
+        assert [await replica.subject_at(client["service"]["path"]) for client in found] == ["pods", "claims", "old-names"]
         assert (replica.fault, replica.refusal) == (None, "")
     assert bench.server.get(VALIDATING, "gatekeeper") == foreign
 
@@ -63,7 +63,7 @@ async def test_packing_configuration_is_maintained_beside_that_for_legacy_names(
 
     await bench.put(MUTATING, webhook_configuration("packing", name="vgpu-manager-packing"))
 
-    (client,) = (one["clientConfig"] for one in bench.server.get(MUTATING, "vgpu-manager-packing")["webhooks"])
+    (client,) = (entry["clientConfig"] for entry in bench.server.get(MUTATING, "vgpu-manager-packing")["webhooks"])
     assert base64.b64decode(client["caBundle"]) == AUTHORITY
     assert await entries.subject_at(client["service"]["path"]) == "packing"
     assert await entries.subject_at(clients(bench, MUTATING)[0]["service"]["path"]) == "old-names"

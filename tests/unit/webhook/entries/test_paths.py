@@ -17,7 +17,7 @@ def _configuration(*paths: str) -> dict[str, Any]:
     return {"webhooks": [{"name": name, "clientConfig": client} for name, client in zip(names, clients, strict=False)]}
 
 
-def test_entries_without_a_path_get_one_with_a_word_that_nobody_can_guess() -> None:
+def test_entries_without_a_path_get_one_with_an_unguessable_token() -> None:
     asked = with_secret_paths(_configuration("", ""), _NOW, _WORD)
 
     assert asked == _configuration(f"/1797994800-{_WORD}/claims", f"/1797994800-{_WORD}/pods")

@@ -28,7 +28,7 @@ def test_authority_of_before_stays_until_it_ends() -> None:
     assert with_trust(_configuration(_OLD), _NEW, _NOW + timedelta(days=166)) == _configuration(_NEW)
 
 
-def test_nothing_is_written_where_the_authority_is_there_whoever_wrote_it() -> None:
+def test_nothing_is_written_if_the_authority_is_already_present() -> None:
     # An API server leaves out an empty list.
     for right in (_configuration(_OLD + _NEW), _configuration(), {"metadata": {"name": "vgpu-manager"}}):
         assert with_trust(right, _NEW, _NOW) == right

@@ -148,7 +148,7 @@ async def test_validator_reports_each_problem_once_by_the_original_name(
 
     answer = await validate(creation("resourceclaims", await created(grouping, claim(gpu=wanted))))
 
-    assert [one.split()[:2] for one in (*answer.refusals, *answer.warnings)] == [["request", "gpu"]]
+    assert [message.split()[:2] for message in (*answer.refusals, *answer.warnings)] == [["request", "gpu"]]
 
 
 async def is_grouped(bench: Bench) -> bool:
@@ -158,8 +158,8 @@ async def is_grouped(bench: Bench) -> bool:
 @pytest.mark.parametrize(
     ("version", "expected"),
     [
-        *((one, False) for one in ("v1.36.2", "v1.36.2-gke.1200", "v1.36.2+k3s1", "v1.36.2-eks-1-36-3", "custom", None)),
-        *((one, True) for one in ("v1.35.2", "v1.36.1", "v1.36.3+rke2r1", "v1.36.20")),
+        *((version, False) for version in ("v1.36.2", "v1.36.2-gke.1200", "v1.36.2+k3s1", "v1.36.2-eks-1-36-3", "custom", None)),
+        *((version, True) for version in ("v1.35.2", "v1.36.1", "v1.36.3+rke2r1", "v1.36.20")),
     ],
 )
 async def test_no_preferences_on_1_36_2_or_an_unknown_version(bench: Bench, version: str | None, expected: bool) -> None:
@@ -189,4 +189,6 @@ async def test_restored_claim_loses_its_preferences_on_1_36_2_and_can_be_applied
     backup = written | {"spec": with_preferences(written["spec"], "gpu")}
 
     assert await created(grouping, backup) == written
-    assert [one["value"] for one in (await grouping(update("resourceclaims", written, backup))).patch] == [written["spec"]]
+    assert [operation["value"] for operation in (await grouping(update("resourceclaims", written, backup))).patch] == [
+        written["spec"]
+    ]

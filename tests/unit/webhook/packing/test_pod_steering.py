@@ -236,7 +236,7 @@ async def test_only_pods_that_take_our_gpus_are_steered(
     await bench.put("resourceclaimtemplates", template_of(document))
     from_template = gpu_pod({"resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": "gpus"}]})
 
-    assert [label_of(await created(steering, one)) for one in (gpu_pod(), from_template)] == [expected, expected]
+    assert [label_of(await created(steering, document)) for document in (gpu_pod(), from_template)] == [expected, expected]
 
 
 async def test_pod_that_precedes_its_template_is_steered(steering: PodSteering) -> None:

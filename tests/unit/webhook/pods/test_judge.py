@@ -145,12 +145,12 @@ async def test_reservation_is_validated_against_the_allocation_being_stored(benc
 async def test_only_pods_that_join_a_reservation_are_validated(bench: Bench, judge: PodValidator) -> None:
     for name in ("first", "second"):
         await bench.put("pods", pod(container(), name=name))
-    one, two = allocated(SHARE, {"a": "vgpu-0"}, "first"), allocated(SHARE, {"a": "vgpu-0"}, "first", "second")
+    for_one_pod, for_two_pods = allocated(SHARE, {"a": "vgpu-0"}, "first"), allocated(SHARE, {"a": "vgpu-0"}, "first", "second")
 
-    assert await reserve(judge, SHARE, one) == ()
-    (message,) = await reserve(judge, one, two)
+    assert await reserve(judge, SHARE, for_one_pod) == ()
+    (message,) = await reserve(judge, for_one_pod, for_two_pods)
     assert "lab/first" in message
-    assert await reserve(judge, two, two) == ()
+    assert await reserve(judge, for_two_pods, for_two_pods) == ()
 
 
 @pytest.mark.parametrize(("node", "expected"), [("node-a", []), ("node-b", [True])])
@@ -159,12 +159,12 @@ async def test_pods_share_a_claim_only_on_a_node_with_nri(
 ) -> None:
     await add_nodes(bench)
     await bench.put("pods", pod(container(request="a"), name="holder"))
-    two = claim(a=devices(), b=devices())
-    await bench.put("resourceclaims", allocated(two, {"a": "vgpu-0", "b": "vgpu-0"}, "holder", node=node))
+    for_two_pods = claim(a=devices(), b=devices())
+    await bench.put("resourceclaims", allocated(for_two_pods, {"a": "vgpu-0", "b": "vgpu-0"}, "holder", node=node))
 
     messages = await create(judge, pod(container(request="b")))
 
-    assert ["node-b works without NRI" in one for one in messages] == expected
+    assert ["node-b works without NRI" in message for message in messages] == expected
 
 
 @pytest.mark.parametrize(("model", "expected"), [(H100, []), (L4, [True])])
@@ -180,7 +180,7 @@ async def test_rules_without_nri_apply_only_if_such_a_node_matches_all_shares(
 
     messages = await create(judge, pod(both, resourceClaims=references))
 
-    assert ["node-b works without NRI" in one for one in messages] == expected
+    assert ["node-b works without NRI" in message for message in messages] == expected
 
 
 @pytest.mark.parametrize(("count", "rejections"), [("0", 0), ("1", 1)])

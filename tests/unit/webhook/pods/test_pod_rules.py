@@ -1,4 +1,4 @@
-"""What a pod cannot do with its claims: each rule with a pod that it refuses, and one that it lets through.
+"""What a pod cannot do with its claims: each rule with a pod that it rejects, and one that it admits.
 
 P1 to P11 and C2 to C4 are the rules of vgpu-manager's webhook. Some of them hold here on nodes without NRI only.
 """
@@ -24,8 +24,8 @@ from vgpu_webhook.pods.policy.pod_rules import PodEnvironment, faults_of_pod, fa
 from vgpu_webhook.pods.policy.used_claims import ClaimSource, UsedClaim, gpus_beside_claims, use_claims
 
 CLASSES = {
-    one["metadata"]["name"]: one
-    for one in yaml.safe_load_all((Path(__file__).parents[4] / "deploy/kustomize/base/deviceclasses.yaml").read_text())
+    device_class["metadata"]["name"]: device_class
+    for device_class in yaml.safe_load_all((Path(__file__).parents[4] / "deploy/kustomize/base/deviceclasses.yaml").read_text())
 }
 RULES = ContainerRules(private_paths=("/etc/vgpu-manager",), runtime_handlers=("", "nvidia*"), allows_privileged=False)
 NODES = PodEnvironment(rules=RULES)
@@ -44,7 +44,10 @@ def claim(requests: Mapping[str, str | tuple[str, ...]]) -> dict[str, Any]:
     wishes = [
         {"name": name, "exactly": {"deviceClassName": wanted}}
         if isinstance(wanted, str)
-        else {"name": name, "firstAvailable": [{"name": one.split("-")[0], "deviceClassName": one} for one in wanted]}
+        else {
+            "name": name,
+            "firstAvailable": [{"name": class_name.split("-")[0], "deviceClassName": class_name} for class_name in wanted],
+        }
         for name, wanted in requests.items()
     ]
     return {"spec": {"devices": {"requests": wishes}}}
@@ -58,12 +61,15 @@ def allocated(**devices: str) -> dict[str, Any]:
 
 def box(name: str, *uses: str, **fields: Any) -> dict[str, Any]:
     """A container. It uses `two/a`, or all of the claim `two`."""
-    claims = [{"name": one.partition("/")[0]} | ({"request": one.partition("/")[2]} if "/" in one else {}) for one in uses]
+    claims = [
+        {"name": reference.partition("/")[0]} | ({"request": reference.partition("/")[2]} if "/" in reference else {})
+        for reference in uses
+    ]
     return {"name": name, "resources": {"claims": claims}, **fields}
 
 
 def pod(*containers: dict[str, Any], init: tuple[dict[str, Any], ...] = (), name: str = "train", **spec: Any) -> dict[str, Any]:
-    entries = [{"name": one, "resourceClaimName": one} for one in CLAIMS]
+    entries = [{"name": claim_name, "resourceClaimName": claim_name} for claim_name in CLAIMS]
     uid = f"0b9c2a3e-54f1-4c86-9b57-2f1d2b8f4c{len(name):02}"
     return {
         "metadata": {"namespace": "lab", "name": name, "uid": uid},
@@ -73,7 +79,7 @@ def pod(*containers: dict[str, Any], init: tuple[dict[str, Any], ...] = (), name
 
 def used(document: dict[str, Any], **claims: dict[str, Any]) -> list[UsedClaim]:
     documents = {name: claim(requests) for name, requests in CLAIMS.items()} | claims
-    sources = {name: ClaimSource(name=name, claim=one) for name, one in documents.items()}
+    sources = {name: ClaimSource(name=name, claim=document) for name, document in documents.items()}
     return use_claims(pod_ref(document), document, sources, lambda spec: read_kinds(spec, CLASSES.get, frozenset()))
 
 
@@ -81,8 +87,8 @@ def faults(document: dict[str, Any], place: PodEnvironment = NODES, **claims: di
     return list(faults_of_pod(used(document, **claims), place))
 
 
-def at_once(one: str, other: str, requests: str) -> str:
-    return Mentions(f"claim two: containers {one} and {other} of pod lab/train can run concurrently and share {requests}")
+def at_once(first: str, other: str, requests: str) -> str:
+    return Mentions(f"claim two: containers {first} and {other} of pod lab/train can run concurrently and share {requests}")
 
 
 SIDECAR = {"restartPolicy": "Always"}
@@ -119,7 +125,7 @@ SIDECAR = {"restartPolicy": "Always"}
         ),
     ],
 )
-def test_what_never_works_is_refused_on_every_node(document: dict[str, Any], expected: list[str]) -> None:
+def test_pod_that_can_never_work_is_rejected_on_every_node(document: dict[str, Any], expected: list[str]) -> None:
     assert faults(document) == expected
     assert faults(document, WITHOUT_NRI) == expected
 
@@ -161,7 +167,7 @@ def test_what_works_on_every_node_is_accepted(document: dict[str, Any]) -> None:
         ),
     ],
 )
-def test_what_needs_nri_is_refused_only_where_a_node_works_without(document: dict[str, Any], expected: str) -> None:
+def test_pod_that_needs_nri_is_rejected_only_if_a_node_lacks_it(document: dict[str, Any], expected: str) -> None:
     assert faults(document) == []
     assert faults(document, WITHOUT_NRI) == [expected]
 
@@ -189,7 +195,7 @@ def test_the_allocation_tells_what_the_claim_left_open() -> None:
             "node gpu-7 works without NRI",
         )
     ]
-    assert [one.split(":")[0] for one in faults(document, either=allocated(gpu="gpu-3"))] == [
+    assert [message.split(":")[0] for message in faults(document, either=allocated(gpu="gpu-3"))] == [
         "container x of pod lab/train also sees the whole GPU of request any of claim either"
     ]
 
@@ -205,7 +211,7 @@ def test_a_gpu_of_a_device_plugin_has_no_place_beside_a_share(resource: str, is_
 
     found = faults(document, PodEnvironment(rules=RULES, extended=gpus_beside_claims(document)))
 
-    assert [one.split(":")[0] for one in found] == (
+    assert [message.split(":")[0] for message in found] == (
         [f"container x of pod lab/train also sees the GPU that it gets as {resource}"] if is_gpu else []
     )
 
@@ -247,7 +253,7 @@ def test_only_the_container_with_the_hotplug_request_must_be_unprivileged() -> N
     assert list(explain_privileges(document, claims)) == [Mentions("container x", "allowPrivilegeEscalation: false")]
 
 
-def test_a_sandbox_is_refused_for_a_share_only() -> None:
+def test_a_sandbox_is_rejected_for_a_share_only() -> None:
     sandboxed = PodEnvironment(rules=RULES, runtime_handler="kata-qemu")
 
     assert faults(pod(box("x", "mixed/all")), sandboxed) == []
@@ -268,7 +274,7 @@ def beside(
     return list(faults_with_other_pods(two, [consumer_pod(other, ref) for other in others], place))
 
 
-def test_a_request_that_another_pod_holds_is_refused() -> None:
+def test_a_request_that_another_pod_holds_is_rejected() -> None:
     """P8, C4"""
     assert beside(pod(box("x", "two/a")), pod(box("y", "two/a"), name="other")) == [
         Mentions("container x of pod lab/train needs request a of claim two, which container y of pod lab/other holds")
@@ -300,7 +306,7 @@ def test_pods_on_one_claim_need_nri_only_if_both_use_its_shares(own: list[Any], 
     assert len(beside(pod(*own), pod(*other, name="other"), place=WITHOUT_NRI, two=mixed)) == rejections
 
 
-def test_a_pod_of_thousands_of_containers_is_judged_at_once() -> None:
+def test_pod_with_thousands_of_containers_is_validated_quickly() -> None:
     many = [box(f"c{i}", "two", "more") for i in range(5000)]
 
     assert len(list(islice(faults_of_pod(used(pod(*many)), NODES), 32))) == 32

@@ -53,7 +53,7 @@ async def server(tmp_path: Path) -> AsyncIterator[Served]:
         yield found
 
 
-async def test_answer_has_what_the_judge_says(server: Served) -> None:
+async def test_response_has_the_handlers_verdict(server: Served) -> None:
     assert await server.ask("/advice") == (200, {"uid": "7", "allowed": True, "warnings": ["a word of advice"]})
     status, answer = await server.ask("/refused")
     assert (status, answer["allowed"]) == (200, False)
@@ -91,7 +91,7 @@ async def test_log_shows_each_review_that_counts_as_failed(server: Served) -> No
         assert len(find_failures(map(json.dumps, entries))) == counted == (subject in ("late", "failed", "hanging"))
 
 
-async def test_nonsense_is_refused_and_the_next_question_answered(server: Served) -> None:
+async def test_malformed_request_is_rejected_and_the_next_is_answered(server: Served) -> None:
     assert [(await server.ask(path, b"{"))[0] for path in ("/advice", "/nobody")] == [400, 404]
     assert (await server.ask("/advice"))[0] == 200
 
