@@ -128,7 +128,7 @@ async def test_limit_returns_after_a_gpu_reset_and_after_one_that_dra_plugin_mis
     node: VgpuNode, running: list[Service]
 ) -> None:
     def is_limited() -> bool:
-        return {value(one / "dmem.max", gpu=6) for one in (cgroup(pod.spec.uid), cgroup(pod.spec.uid, container))} == {8 * GIB}
+        return {value(path / "dmem.max", gpu=6) for path in (cgroup(pod.spec.uid), cgroup(pod.spec.uid, container))} == {8 * GIB}
 
     gpu = gpus.gpu(node.stack.node, 6)
     claim, late = [await node.prepare(share(gpu=6), name=name) for name in ("reset", "late")]
