@@ -1,4 +1,4 @@
-"""`BudgetValidator` with real claims, GPU sizes and Leases. `test_judge` covers races between replicas."""
+"""`BudgetValidator` with real claims, GPU sizes and Leases. `test_validator` covers races between replicas."""
 
 from __future__ import annotations
 
