@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -13,19 +12,21 @@ import pytest
 
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
-from vgpu_simulator.cluster.vgpu.rollout import LABEL, kubectl
+from vgpu_simulator.cluster.vgpu.gpu_host import run_on
+from vgpu_simulator.cluster.vgpu.rollout import LABEL, KubectlFailed, kubectl
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
-from vgpu_state import __version__
 from vgpu_testkit import manual
 from vgpu_testkit.cluster.crds import custom_resources
 from vgpu_testkit.cluster.retries import create_retrying
+from vgpu_testkit.cluster.users import denial
 from vgpu_testkit.cluster.vgpu import releases
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.cuda_pods import spreading_replicas, with_cuda_bindings, with_server
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
+from vgpu_testkit.cluster.vgpu.nvidia_plugin import plain_pod
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SCRIPT, Box, Namespace, claim_spec, only, pod, request, slices_in
-from vgpu_testkit.cluster.vgpu.releases import ENFORCE, NAMESPACE, Release
+from vgpu_testkit.cluster.vgpu.releases import ENFORCE, NAMESPACE, VALUES, Release, type_commands
 from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.helm import CHART, HelmFailed, helm
 from vgpu_testkit.kubectl.live import wait_for_doctor, wait_for_output, wait_for_why
@@ -33,15 +34,14 @@ from vgpu_testkit.node.defects import write_library
 
 ROOT = Path(__file__).parents[2]
 FILL_SHARE = ROOT / "examples/fill_share.py"
-REGISTRY = "registry.example.com/gpu"
 PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
 LIMITS = {Slice(memory_bytes=4 * GIB, cores_percent=20)}
-VALUES = (f"--set=image.registry={REGISTRY}", releases.SIMULATED_NODE)
 # Enough to unprepare a claim.
 MINIMAL = "--set=components.webhook=false,components.monitor=false,components.library-set=false"
 GPU_TAINT = "nvidia.com/gpu=present:NoSchedule"
 EXISTING = str(Path(__file__).with_name("existing-workloads.yaml"))
 TENANT_WORKLOADS = str(Path(__file__).with_name("tenant-workloads.yaml"))
+NO_GPUS = str(Path(__file__).with_name("no-gpus-policy.yaml"))
 SETUP = "docs/operate/setup.md"
 
 
@@ -50,8 +50,7 @@ def workloads(running_cluster: Cluster, native: Path) -> Iterator[Namespace]:
     """The default namespace, on a GPU node that has the images under the registry's names. Nothing is installed."""
     cluster = running_cluster
     with releases.uninstalled_node(cluster, native) as namespace:
-        for name in ("dra-plugin", "nri-plugin", "registry", "monitor", "webhook", "kubectl"):
-            cluster.containerd.tag_image(f"docker.io/library/vgpu-{name}:{__version__}", f"{REGISTRY}/vgpu-{name}:{__version__}")
+        releases.tag_images(cluster.machine)
         yield namespace
 
 
@@ -59,7 +58,7 @@ def workloads(running_cluster: Cluster, native: Path) -> Iterator[Namespace]:
 def notes(running_cluster: Cluster, workloads: Namespace) -> Iterator[str]:
     """Follows README on a tainted node with a GPU Deployment and a quota, and returns all that the commands print.
 
-    The last test replaces this release.
+    The last tests replace this release.
     """
     cluster = running_cluster
     (install,) = (step for step in manual.steps_of("README.md") if "helm install" in " ".join(step.commands))
@@ -67,7 +66,7 @@ def notes(running_cluster: Cluster, workloads: Namespace) -> Iterator[str]:
     try:
         with _tainted(cluster, GPU_TAINT):
             kubectl(cluster, "apply", "-f", EXISTING)
-            output = "".join(_type(cluster, command) for command in install.commands)
+            output = type_commands(cluster, *install.commands)
             workloads.wait_running("first", _plain_pod(workloads))
         yield output
     finally:
@@ -112,8 +111,7 @@ def test_the_setup_page_adds_budgets_and_monitoring(cluster: Cluster) -> None:
         kubectl(cluster, "create", "namespace", team)
     with custom_resources(cluster, "monitoring.coreos.com", "PodMonitor", "PrometheusRule"):
         try:
-            for command in (*budgets.commands, *monitoring.commands):
-                _type(cluster, command)
+            type_commands(cluster, *budgets.commands, *monitoring.commands)
 
             created = kubectl(cluster, "get", "podmonitors,prometheusrules", "-n", NAMESPACE, "-l", "release", "-o", "name")
             assert [name.partition(".")[0] for name in created.split()] == ["podmonitor", "prometheusrule"]
@@ -121,6 +119,40 @@ def test_the_setup_page_adds_budgets_and_monitoring(cluster: Cluster) -> None:
             Release(cluster).helm("rollback")
         finally:
             kubectl(cluster, "delete", "namespace", "team-a", "team-b")
+
+
+@pytest.mark.usefixtures("notes")
+def test_a_budget_of_zero_stops_the_share_that_escapes_a_policy_on_limits(cluster: Cluster) -> None:
+    (forbid,) = manual.steps_of("docs/operate/security.md")
+    pods, plain, share = "/api/v1/namespaces/team-c/pods", plain_pod("plain", ""), plain_pod("share", "", gpus=2)
+    share["spec"]["containers"][0]["resources"]["limits"]["manager.nvidia.com/memory"] = "14Gi"
+    claim = {"metadata": {"name": "own"}, "spec": claim_spec(request("gpu", memory="1Gi", cores="10"))}
+    claims = f"{RESOURCES}/namespaces/team-c/resourceclaims"
+    kubectl(cluster, "apply", "-f", NO_GPUS)
+    try:
+        wait_until(lambda: "no GPUs here" in denial(cluster.api, "POST", pods, plain), "the policy is enforced")
+        assert denial(cluster.api, "POST", pods, share) == ""
+
+        type_commands(cluster, *forbid.commands)
+
+        wait_until(lambda: "team-c" in denial(cluster.api, "POST", claims, claim), "the budget is enforced")
+        assert "is limited to 0" in denial(cluster.api, "POST", pods, share)
+    finally:
+        kubectl(cluster, "delete", "-f", NO_GPUS, "--wait=false")
+
+
+@pytest.mark.usefixtures("notes")
+def test_helm_test_fails_behind_a_firewall_and_names_the_port(cluster: Cluster) -> None:
+    rule = ("ipproto", "tcp", "dport", "9443", "prohibit")
+    run_on(cluster.machine, "ip", "rule", "add", *rule)
+    try:
+        with pytest.raises(HelmFailed) as failure:
+            Release(cluster).helm("test", "--logs")
+    finally:
+        run_on(cluster.machine, "ip", "rule", "delete", *rule)
+
+    assert re.findall(r"^FAIL +(\S+)", str(failure.value), re.M) == ["short-form"]
+    assert "allow the control plane to reach port 9443" in str(failure.value)
 
 
 def test_a_stricter_pod_security_level_is_reported_and_kept(cluster: Cluster) -> None:
@@ -148,7 +180,7 @@ def test_cuda_bindings_fills_a_share_by_each_route_and_the_self_test_passes(
         "released all, free 7892 MiB",
     ]
     assert "helm test vgpu --namespace gpu-system --logs" in notes
-    assert _passed(notes) >= {"pod", "cuda", "above-limit", "monitor", "cleanup"}
+    assert _passed(notes) >= {"pod", "cuda", "above-limit", "monitor", "short-form", "cleanup"}
     assert _passed(notes) >= {"share-usable", "route-plain", "route-async", "route-vmm"}
     assert "WARN " not in notes
 
@@ -319,17 +351,21 @@ def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cl
     assert kubectl(cluster, "get", "daemonset/vgpu-monitor", "-n", NAMESPACE, "-o", "name") != ""
 
 
-def _type(cluster: Cluster, command: str) -> str:
-    """Runs a command of the manual with this cluster's node and namespace, and with the checkout's chart as the release."""
-    program, *words = shlex.split(command)
-    own = {"node-a": cluster.node_name, "vgpu-manager": NAMESPACE, f"oci://{REGISTRY}/vgpu": str(CHART)}
-    arguments = [str(ROOT / word) if word.startswith("examples/") else own.get(word, word) for word in words]
-    if program == "helm":
-        return helm(*arguments, *(VALUES if words[0] == "install" else ()), kubeconfig=cluster.admin_kubeconfig)
-    if program == "kubectl":
-        return kubectl(cluster, *arguments)
-    assert command == f"make release REGISTRY={REGISTRY}"  # the node already has the images
-    return ""
+@pytest.mark.usefixtures("workloads")
+def test_the_only_node_is_drained_with_one_webhook_replica(cluster: Cluster) -> None:
+    drain, _, _, uncordon = manual.steps_of("docs/migrate/node-by-node.md")[0].commands
+    kubectl(cluster, "delete", "pods", "--all")
+    Release(cluster).helm("upgrade", CHART, "--install", "--create-namespace", "--wait", *VALUES)
+    try:
+        with pytest.raises(KubectlFailed, match="disruption budget"):
+            type_commands(cluster, f"{drain} --timeout=20s")
+
+        Release(cluster).helm("upgrade", CHART, "--reset-then-reuse-values", "--set=webhook.replicas=1")
+
+        assert f"node/{cluster.node_name} drained" in type_commands(cluster, drain)
+    finally:
+        type_commands(cluster, uncordon)
+    kubectl(cluster, "rollout", "status", "deployment/vgpu-webhook", "-n", NAMESPACE, "--timeout=120s")
 
 
 def _dry_run(cluster: Cluster, values: str) -> str:
