@@ -6,4 +6,5 @@ resources:
   - ../simulated
 components:
   - ../../components/extended-resource
+  - ../../components/karpenter
   - ../../components/packing
