@@ -156,7 +156,7 @@ def test_no_container_has_a_capability() -> None:
     assert added == {"dra-plugin": [], "nri-plugin": [], "nri-plugin-spare": [], "registry": []}
 
 
-def test_spare_nri_plugin_is_the_same_but_for_its_port() -> None:
+def test_standby_nri_plugin_is_the_same_but_for_its_port() -> None:
     containers = _containers(_pod())
     spare = json.dumps(containers["nri-plugin-spare"]).replace("9404", "9402").replace("-spare", "")
 

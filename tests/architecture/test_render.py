@@ -143,7 +143,7 @@ def test_device_plugin_is_added_beside_dra_plugin_which_leaves_it_the_gpus(overl
     assert pods[0]["tolerations"] == pods[1]["tolerations"]
 
 
-def test_device_plugin_alone_asks_for_nothing_that_old_clusters_lack() -> None:
+def test_device_plugin_alone_requires_nothing_that_old_clusters_lack() -> None:
     objects = render(KUSTOMIZE / "overlays/device-plugin-only")
 
     assert sorted(objects) == ["ClusterRole", "ClusterRoleBinding", "ConfigMap", "DaemonSet", "Namespace", "ResourceQuota"]
@@ -282,7 +282,7 @@ _WITHOUT_NRI, _CGROUP_MODE = "../../components/without-nri", "../../components/c
 
 
 @pytest.mark.parametrize("resources", ["../production", "../../base"])
-def test_without_nri_the_pod_has_no_nri_plugin_and_asks_for_nothing_of_the_runtimes(overlay: Path, resources: str) -> None:
+def test_without_nri_the_pod_has_no_nri_plugin_and_needs_nothing_from_the_runtime(overlay: Path, resources: str) -> None:
     objects = render(_write(overlay, resources=[resources], components=[_WITHOUT_NRI]))
 
     pod = _pod(objects)
@@ -390,7 +390,7 @@ def test_shared_loads_are_written_where_containers_see_them(overlay: Path) -> No
     assert {"name": "shared-loads", "mountPath": "/run/shared-loads"} in monitor["containers"][0]["volumeMounts"]
 
 
-def test_the_monitor_may_look_into_containers_only_where_the_user_wants_it(overlay: Path) -> None:
+def test_the_monitor_may_inspect_containers_only_if_the_user_enables_it(overlay: Path) -> None:
     objects = render(_write(overlay, components=["../../components/monitor-virtual-memory"]))
 
     (monitor,) = _pod(objects, "DaemonSet vgpu-monitor")["containers"]

@@ -1,4 +1,4 @@
-"""Our pods, examples and recipes in a fake of OpenShift's admission: each is admitted, by an SCC with no spare permission."""
+"""Our pods, examples and recipes in a fake of OpenShift's admission: each is admitted, by an SCC with no unneeded permission."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ def _admits_all(objects: dict[str, Object]) -> bool:
 
 
 def _narrower(scc: Object) -> Iterator[tuple[str, Object]]:
-    """Each permission of the SCC, with the fields that take it away."""
+    """Each permission of the SCC, with the fields that remove it."""
     yield from ((field, {field: False}) for field, value in scc.items() if field.startswith("allow") and value is True)
     for field in ("allowedCapabilities", "seccompProfiles", "volumes"):
         for item in set(scc[field]) - {"hostPath"}:  # allowHostDirVolumePlugin decides that one
