@@ -22,7 +22,7 @@ HOSTILE = "<img src=x onerror=document.title='owned'>"
 
 
 class EmptyPage(BaseHTTPRequestHandler):
-    """Whatever a browser asks for, its icon too."""
+    """Whatever a browser requests, including its icon."""
 
     def do_GET(self) -> None:
         self.send_response(200)
