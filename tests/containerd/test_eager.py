@@ -141,7 +141,7 @@ async def test_volume_over_the_limits_ends_the_process_that_registers(node: Vgpu
 
 
 async def test_volume_over_the_client_gives_way_to_ours(node: VgpuNode, tmp_path: Path) -> None:
-    """A forged client that says "registered" would leave the container without anybody who looks at it."""
+    """A forged client that says "registered" would leave the container unchecked."""
     forged = tmp_path / "forged"
     forged.write_text("#!/bin/true\n")
     forged.chmod(0o755)

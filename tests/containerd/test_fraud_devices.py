@@ -39,7 +39,7 @@ async def test_privileged_container_is_rejected(node: VgpuNode, claim: Manifest)
 @pytest.mark.parametrize("capability", ["SYS_ADMIN", "ALL"])
 async def test_container_that_may_change_its_mounts_does_not_start(node: VgpuNode, claim: Manifest, capability: str) -> None:
     pod = await node.run_pod()
-    # Test machines often lack SYS_RESOURCE. CRI-O would ask for it all the same.
+    # Test machines often lack SYS_RESOURCE. CRI-O would request it anyway.
     spec = node.spec(claim, add_capabilities=(capability,), drop_capabilities=("SYS_RESOURCE",))
 
     reason = await start_refused(node, pod, spec)

@@ -63,6 +63,6 @@ async def test_second_live_container_on_one_request_is_rejected_with_both_names(
 
 
 async def _grants_inside(node: VgpuNode, container: str) -> dict[str, str]:
-    """The container's grants, as anybody who may exec into the container can copy them."""
+    """The container's grants, as any user who may exec into the container can copy them."""
     env = await node.cri.sh(container, "env | grep ^VGPU_GRANT_")
     return dict(line.split("=", 1) for line in env.splitlines())

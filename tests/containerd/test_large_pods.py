@@ -16,7 +16,7 @@ def prompt_search(services) -> None:
     services.dra.timers |= {f"{watch}:SEARCH_S": 0.2, f"{watch}:SessionWatch.serve.every_s": 0.2}
 
 
-async def test_pod_that_keeps_nri_plugin_away_is_named(node: VgpuNode) -> None:
+async def test_pod_that_prevents_nri_plugin_from_connecting_is_named(node: VgpuNode) -> None:
     """containerd 1.7 sends a list of up to 16 MiB, and 2 closes the connection of each plug-in until the pod is gone."""
     pod = await node.run_pod("without-gpu")
     for number in range(3):

@@ -1,4 +1,4 @@
-"""The main job on real containerd: a program in a container reads the limits that its claim asked for, as root or not."""
+"""The main job on real containerd: a program in a container reads the limits that its claim requested, as root or not."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _USERS: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("user", _USERS)
-async def test_container_reads_the_limits_that_were_asked_for_and_registers(node: VgpuNode, user: str) -> None:
+async def test_container_reads_the_requested_limits_and_registers(node: VgpuNode, user: str) -> None:
     claim = await node.prepare(Share(request="gpu", device="vgpu-5", cores="30", memory="10Gi"))
     pod = await node.run_pod()
 

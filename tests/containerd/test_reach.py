@@ -1,11 +1,11 @@
-"""What someone reaches who has taken over one of our containers: every line, with the reason why it has to be so.
+"""What an attacker reaches from one of our containers: every line, with the reason why it has to be so.
 
 The containers have the security context and the mounts of the DaemonSet, on a node with tenants and with another DRA driver. The
 probe (`vgpu_testkit.reach.probe`) tries from inside what it can. A line more than here fails, and so does a line less.
 
 Not shown here:
 * AppArmor, which the test machine may not have. The runtimes' profile, which all three containers have, also forbids to signal
-  processes of the node, and to look into them.
+  processes of the node, and to inspect them.
 * GPUs. NVIDIA's runtime lets dra-plugin open all of them, and the others none.
 * The network. The test's pods have that of the node; those of the DaemonSet have their own (`tests/architecture/test_deploy.py`).
 * What the API server allows dra-plugin: see `deploy/kustomize/base/rbac.yaml`.

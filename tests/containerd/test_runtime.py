@@ -156,7 +156,7 @@ async def test_pod_is_removed_while_an_nri_plugin_connects(containerd: Container
     assert await cri.list() == ()
 
 
-async def test_container_runs_as_the_user_asked_for(cri: Cri) -> None:
+async def test_container_runs_as_the_requested_user(cri: Cri) -> None:
     pod = await cri.run_pod()
 
     container = await cri.run_container(pod, ContainerSpec(run_as_user=1000, run_as_group=2000))
@@ -175,7 +175,7 @@ async def test_root_file_system_is_read_only_where_asked(cri: Cri) -> None:
 
 @pytest.mark.parametrize("containerd_process", ["1.7", "2", "newest"], indirect=True)  # our CRI-O is built without seccomp
 @pytest.mark.parametrize(("seccomp", "mode"), [(Seccomp.RUNTIME_DEFAULT, "2"), (Seccomp.UNCONFINED, "0")])
-async def test_seccomp_profile_is_the_one_asked_for(cri: Cri, seccomp: Seccomp, mode: str) -> None:
+async def test_requested_seccomp_profile_is_applied(cri: Cri, seccomp: Seccomp, mode: str) -> None:
     pod = await cri.run_pod()
 
     container = await cri.run_container(pod, ContainerSpec(seccomp=seccomp))
