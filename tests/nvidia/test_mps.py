@@ -1,4 +1,4 @@
-"""The daemons of claims, with NVIDIA's real nvidia-cuda-mps-control. Without a GPU its server exits, but it keeps limits."""
+"""The daemons of claims, with NVIDIA's real nvidia-cuda-mps-control. Without a GPU its server exits, but it stores limits."""
 
 import asyncio
 from dataclasses import replace
