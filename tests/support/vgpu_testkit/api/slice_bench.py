@@ -90,7 +90,7 @@ class Publishing:
         return self.metrics.registry.get_sample_value(name, labels) or 0.0
 
     async def until_quiet(self) -> None:
-        """Returns when the publisher has looked again after its last write, and watches."""
+        """Returns when the publisher has read again after its last write, and watches."""
         await self.server.until(lambda: self.server.watches == 1 and self._has_looked_again())
 
     def _has_looked_again(self) -> bool:

@@ -95,7 +95,7 @@ async def _creation_refusal(node: VgpuNode, pod: Pod, spec: ContainerSpec) -> tu
 
 
 def gpu(node: VgpuNode, minor: int) -> Device:
-    """The node of a GPU as a pod may ask for it without a claim."""
+    """The node of a GPU as a pod may request it without a claim."""
     return Device(f"/dev/nvidia{minor}", str(node.stack.node.dev_root / f"nvidia{minor}"))
 
 

@@ -139,7 +139,7 @@ class DraTree:
             node.touch()
 
     def partitions_on(self, tree: ClaimsTree, procfs: Procfs | None = None) -> Partitions:
-        """EnsurePartition and the others over another tree than the node's own, or another look at processes."""
+        """EnsurePartition and the others over another tree than the node's own, or another view of processes."""
         return self._state(tree, procfs=procfs).partitions
 
     def bindings_on(self, tree: ClaimsTree) -> EagerBindings:

@@ -77,7 +77,7 @@ def waiting_claim(*, device_class: str = "vgpu-manager", count: int | None = Non
 
 
 def classic_pod(name: str, count: int, *, node: str = "") -> Object:
-    """A pod that asks for `nvidia.com/gpu`."""
+    """A pod that requests `nvidia.com/gpu`."""
     container = {"name": "main", "resources": {"limits": {"nvidia.com/gpu": str(count)}}}
     phase = "Running" if node else "Pending"
     return {

@@ -103,7 +103,7 @@ class DeviceManager:
             await self.stop()
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        """Returns as soon as the condition holds, which may look at anything that this object shows."""
+        """Returns as soon as the condition holds, which may read anything that this object shows."""
         async with asyncio.timeout(PATIENCE_S):
             await self._changes.until(condition)
 

@@ -134,7 +134,7 @@ class Servable(Protocol):
 
 @asynccontextmanager
 async def served(path: Path, *services: Servable) -> AsyncIterator[None]:
-    """The services on a unix socket, whose file goes away at the end."""
+    """The services on a unix socket, whose file is removed at the end."""
     server = EndingServer(list(services))
     with _socket_file(path):
         await server.start(path=str(path))

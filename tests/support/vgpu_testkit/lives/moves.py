@@ -58,7 +58,7 @@ def _reserved_for(life: Life, number: int) -> tuple[CaseContainer, ...]:
 
 
 def _heard_of(life: Life) -> list[Attempt]:
-    """The last attempt of each container, and those whose end dra-plugin remembers: no other is asked for that late."""
+    """The last attempt of each container, and those whose end dra-plugin remembers: no other is requested that late."""
     last = {a.of: a for a in life.model.attempts}
     return [a for a in life.model.attempts if a.runtime_id in life.model.released_at or last[a.of] is a]
 

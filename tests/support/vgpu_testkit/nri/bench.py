@@ -43,7 +43,7 @@ async def debug(config: Config, name: str) -> Any:
 
 
 async def until_page(config: Config, path: str, text: str) -> None:
-    """Asks for a page until it says `text`: the plugin has no other sign that an outside event has reached it."""
+    """Requests a page until it says `text`: the plugin has no other sign that an outside event has reached it."""
 
     async def says() -> bool:
         return text in await page(config, path)

@@ -117,7 +117,7 @@ async def foreign(stage: Stage) -> tuple[Chunk, ...]:
 
 
 async def all_events(stage: Stage) -> tuple[Chunk, ...]:
-    """The life of a pod and its container as a plugin sees it that asks for every event."""
+    """The life of a pod and its container as a plugin sees it that subscribes to every event."""
     async with stage.plugin(events=_ALL_EVENTS) as plugin:
         pod = await stage.pod(0)
         await _live(stage, plugin, pod, foreign_container())

@@ -1,4 +1,4 @@
-"""Tries what someone would try who has taken over a container, and prints what works: one line for each thing reached.
+"""Tries what an attacker in a container would try, and prints what works: one line for each thing reached.
 
 Runs inside the container, with the standard library alone. It changes nothing: it asks the kernel whether it may write, connects
 to sockets without a word, and sends signal 0, which only checks the right to send one.

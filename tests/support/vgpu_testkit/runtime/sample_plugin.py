@@ -22,7 +22,7 @@ from vgpu_simulator.polling import PATIENCE_S
 Handler = Callable[[Request], Awaitable[Response]]
 
 ALL_EVENTS = 0
-# What nri-plugin asks for: CREATE_CONTAINER, START_CONTAINER, STOP_CONTAINER, REMOVE_CONTAINER.
+# What nri-plugin subscribes to: CREATE_CONTAINER, START_CONTAINER, STOP_CONTAINER, REMOVE_CONTAINER.
 OURS = 0x008 | 0x020 | 0x200 | 0x400
 _READ_BYTES = 1 << 16
 

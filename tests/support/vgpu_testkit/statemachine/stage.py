@@ -42,7 +42,7 @@ class Stage:
         self.incarnation = 0  # of dra-plugin, which forgets released ids when it ends
         self._session = 0
         self._is_settled = False  # nothing has come or gone since the services found each other
-        self._is_restored = False  # dra-plugin has had the time to write what a reboot took away
+        self._is_restored = False  # dra-plugin has had the time to write what a reboot removed
 
     @property
     def session(self) -> int:

@@ -31,7 +31,7 @@ def pod(*containers: Mapping[str, Any], annotations: Mapping[str, str] | None = 
 def box(
     name: str = "main", /, *, env: Mapping[str, str] | None = None, restart: str | None = None, **asked: int | str
 ) -> dict[str, Any]:
-    """A container that asks for these resources of nvidia.com, and for CPU."""
+    """A container that requests these resources of nvidia.com, and CPU."""
     resources = {f"nvidia.com/{key.replace('_', '-')}": str(value) for key, value in asked.items()}
     return {
         "name": name,

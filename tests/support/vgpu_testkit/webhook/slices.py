@@ -13,7 +13,7 @@ _MEMORY = {H100: "81559Mi", L4: "23034Mi"}
 
 
 def gpu(number: int, model: str = H100) -> tuple[Object, Object]:
-    """The two devices by which a GPU is offered: for shares, and as a whole."""
+    """The two devices by which a GPU is published: for shares, and as a whole."""
     attributes = {
         "uuid": {"string": f"gpu-{number:08}-1111-2222-3333-444444444444"},
         "minor": {"int": number},
