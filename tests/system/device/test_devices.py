@@ -55,7 +55,7 @@ async def test_the_gpus_of_one_container_are_close_to_each_other(bench: DeviceBe
     assert devices == set(GPUS[4:])
 
 
-async def test_an_error_of_a_gpu_keeps_new_pods_away_from_it(bench: DeviceBench, kubelet: DeviceManager) -> None:
+async def test_gpu_with_an_error_gets_no_new_pods(bench: DeviceBench, kubelet: DeviceManager) -> None:
     await start(bench, kubelet)
 
     bench.node.inject_event(GPUS[2], XID, 79)
@@ -78,7 +78,7 @@ async def test_no_pod_gets_a_gpu_while_nvml_hangs(bench: DeviceBench, kubelet: D
     await kubelet.has_healthy(GPU, 0)
 
 
-async def test_gpus_are_offered_before_nvml_says_how_they_are_connected(bench: DeviceBench, kubelet: DeviceManager) -> None:
+async def test_gpus_are_advertised_before_nvml_reports_their_topology(bench: DeviceBench, kubelet: DeviceManager) -> None:
     bench.node.hang("nvmlDeviceGetTopologyCommonAncestor")
     bench.plugin.timers[timers.TOPOLOGY_DEADLINE] = 0.01
 
@@ -88,7 +88,9 @@ async def test_gpus_are_offered_before_nvml_says_how_they_are_connected(bench: D
     await kubelet.has_healthy(GPU, 16)
 
 
-async def test_gpus_are_offered_when_the_driver_is_loaded_late(bench: DeviceBench, kubelet: DeviceManager, native: Path) -> None:
+async def test_gpus_are_advertised_when_the_driver_is_loaded_late(
+    bench: DeviceBench, kubelet: DeviceManager, native: Path
+) -> None:
     bench.plugin.environment["VGPU_GPU_POLL"] = "0.05"
     bench.node.unload_driver()
     bench.plugin.start()
@@ -162,7 +164,9 @@ async def test_a_configuration_that_was_never_right_shows_in_the_metrics(bench: 
     await polling.until(is_told)
 
 
-async def test_a_resource_that_is_no_longer_offered_has_no_devices_at_once(bench: DeviceBench, kubelet: DeviceManager) -> None:
+async def test_resource_that_is_no_longer_advertised_loses_its_devices_immediately(
+    bench: DeviceBench, kubelet: DeviceManager
+) -> None:
     bench.node.partition_gpu(GPUS[0], MIG_1G)
     bench.configure(flags={"migStrategy": "mixed"})
     await start(bench, kubelet, devices=1, resource="nvidia.com/mig-1g.10gb")

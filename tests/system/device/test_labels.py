@@ -1,4 +1,4 @@
-"""The node's labels follow what device-plugin offers."""
+"""The node's labels follow what device-plugin advertises."""
 
 from __future__ import annotations
 

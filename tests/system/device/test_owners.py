@@ -35,7 +35,7 @@ async def test_a_gpu_is_not_given_to_a_pod_before_its_claims_have_ended(bench: D
     await kubelet.has_healthy(GPU, 8)
 
 
-async def test_a_claim_that_comes_too_late_takes_its_gpu_away(bench: DeviceBench, kubelet: DeviceManager) -> None:
+async def test_late_claim_withdraws_its_gpu_from_the_device_plugin(bench: DeviceBench, kubelet: DeviceManager) -> None:
     """dra-plugin may still have prepared it by the setting before."""
     bench.plugin.start()
     await kubelet.has_healthy(GPU, 8)

@@ -130,7 +130,7 @@ async def test_unavailable_api_server_delays_no_container(bench: DraBench, serve
     await server.until(lambda: bool(server.events.of("Pod")))
 
 
-async def test_what_goes_well_is_no_event(bench: DraBench, server: ApiServer) -> None:
+async def test_successful_operations_create_no_event(bench: DraBench, server: ApiServer) -> None:
     await prepared(bench, server)
     await bench.ensure(CLAIM, CONTAINER)
     bench.run(CONTAINER)

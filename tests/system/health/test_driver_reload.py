@@ -23,7 +23,7 @@ LOST = "manager.nvidia.com/gpu-lost=:NoSchedule"
 
 @pytest.fixture
 async def bench(bench: DraBench) -> DraBench:
-    """HELD is prepared and its container runs; the GPUs are looked at all the time."""
+    """HELD is prepared and its container runs; the GPUs are polled all the time."""
     bench.dra.environment["VGPU_GPU_POLL"] = "0.05"
     for manifest in (HELD, LATER):
         manifest.write(bench.claims)
@@ -100,7 +100,7 @@ async def test_the_same_driver_comes_back(bench: DraBench, native: Path) -> None
 
 
 @pytest.mark.parametrize("error", [1, 9, 18, 999])
-async def test_every_answer_of_a_driver_that_went_away_is_understood(bench: DraBench, error: int) -> None:
+async def test_every_nvml_result_of_an_unloaded_driver_is_handled(bench: DraBench, error: int) -> None:
     bench.node.fail("*", error)
     await until_all_lost(bench)
 

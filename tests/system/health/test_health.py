@@ -21,7 +21,7 @@ GPU4 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000004"
 
 @pytest.fixture
 async def bench(idle_bench: DraBench) -> DraBench:
-    """A running dra-plugin without kubelet. It looks at its GPUs so seldom that only the test causes changes."""
+    """A running dra-plugin without kubelet. It polls its GPUs so seldom that only the test causes changes."""
     idle_bench.dra.environment["VGPU_GPU_POLL"] = "600"
     await start(idle_bench)
     return idle_bench
@@ -174,7 +174,7 @@ async def test_the_metric_of_tainted_gpus_outlives_the_process(bench: DraBench) 
     assert (await bench.dra.metrics()).get('vgpu_dra_tainted_gpus{effect="NoSchedule",key="manager.nvidia.com/xid"}') == 1
 
 
-async def test_a_taint_stays_as_long_as_the_driver_asks_for_a_reset(bench: DraBench) -> None:
+async def test_a_taint_stays_as_long_as_the_driver_requests_a_reset(bench: DraBench) -> None:
     bench.node.update_nvml(lambda state: state["gpus"][2].update(recovery_action=1))
     look_often(bench)
     await restart(bench)
@@ -215,7 +215,7 @@ async def test_corrupt_health_file_is_counted_and_recreated(bench: DraBench) -> 
 async def test_a_lost_gpu_is_tainted_and_comes_back(bench: DraBench) -> None:
     look_often(bench)
     await restart(bench)
-    # The listener must have asked for events before: a lost GPU gives none, and would be said to be unmonitored too.
+    # The listener must have subscribed to events before: a lost GPU gives none, and would be said to be unmonitored too.
     bench.node.break_gpu(GPU3)
     await until_tainted(bench, "xid=79:NoSchedule", uuid=GPU3)
     bench.node.lose_gpu(GPU2)

@@ -69,7 +69,7 @@ async def test_what_an_application_causes_is_told_and_no_illness(kubelet: Kubele
     assert kubelet.health(DRIVER)["node-a", "vgpu-2"] == "HEALTHY"
 
 
-async def test_hung_nvml_makes_every_device_unknown_and_its_end_well_again(kubelet: Kubelet, idle_bench: DraBench) -> None:
+async def test_hung_nvml_makes_every_device_unknown_until_it_responds_again(kubelet: Kubelet, idle_bench: DraBench) -> None:
     await idle_bench.dra.set_timers({timers.NVML_DEADLINE: 0.2})
     looks = (await idle_bench.dra.metrics())["vgpu_dra_gpu_looks_total"]
 

@@ -158,7 +158,7 @@ async def test_monitor_and_scheduler_agree_that_a_gpu_is_unhealthy(bench: DraBen
     assert usage.gpus[5].faults
 
 
-async def test_the_monitor_looks_into_containers_only_where_the_user_wants_it(bench: DraBench, monitor: Daemon) -> None:
+async def test_the_monitor_inspects_containers_only_if_the_user_enables_it(bench: DraBench, monitor: Daemon) -> None:
     await run_a_container(bench)
     ledger = bench.host.proc_root / str(TRAIN.pid) / "root/tmp/.vmem_node/vmem_node.config"
     ledger.parent.mkdir(parents=True)

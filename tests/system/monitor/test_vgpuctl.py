@@ -53,7 +53,7 @@ async def start_monitor(monitor: Daemon) -> None:
     await polling.until(is_read)
 
 
-async def test_top_marks_the_gpus_that_no_plugin_offers(bench: DraBench, server: ApiServer, monitor: Daemon) -> None:
+async def test_top_marks_the_gpus_that_no_plugin_advertises(bench: DraBench, server: ApiServer, monitor: Daemon) -> None:
     assert bench.kubelet
     bench.dra.environment |= {"VGPU_GPUS": "0,1,2,3,4,5", "VGPU_DEVICE_PLUGIN_GPUS": "4,5"}
     bench.kubelet.pod_resources.allocatable = {"nvidia.com/gpu": (GPU.format(5), GPU.format(7))}

@@ -19,7 +19,7 @@ XID_79 = {"key": "manager.nvidia.com/xid", "value": "79", "effect": "NoSchedule"
 
 @pytest.fixture
 def server(idle_bench: DraBench, server: ApiServer) -> ApiServer:
-    """The API server that dra-plugin, not started yet, will find. It looks at its GPUs when it starts and no more."""
+    """The API server that dra-plugin, not started yet, will find. It polls its GPUs only when it starts."""
     idle_bench.dra.environment["VGPU_GPU_POLL"] = "600"
     return server
 
@@ -75,9 +75,7 @@ async def test_an_xid_taints_every_device_of_its_gpu_in_one_write(idle_bench: Dr
     assert server.writes == before + 2
 
 
-async def test_a_restart_leaves_the_taint_and_writes_nothing_and_clean_looks_end_it(
-    idle_bench: DraBench, server: ApiServer
-) -> None:
+async def test_restart_keeps_the_taint_without_a_write_and_clean_polls_remove_it(idle_bench: DraBench, server: ApiServer) -> None:
     await start(idle_bench, server)
     idle_bench.node.inject_event(GPU2, XID, 79)
     await until_taints(server, {"vgpu-2": [XID_79], "gpu-2": [XID_79]})

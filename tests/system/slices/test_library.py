@@ -1,4 +1,4 @@
-"""What a node offers while its enforcement library is missing, and how dra-plugin takes up a library that is installed later."""
+"""What a node publishes while its enforcement library is missing, and how dra-plugin detects a library installed later."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def readiness(bench: DraBench) -> tuple[int, str]:
 
 
 @pytest.mark.parametrize("is_there_at_the_start", [False, True])
-async def test_shares_are_offered_while_the_library_is_there(
+async def test_shares_are_published_while_the_library_is_installed(
     idle_bench: DraBench, server: ApiServer, is_there_at_the_start: bool
 ) -> None:
     library = str(idle_bench.node.manager_dir / "libvgpu-control.so")

@@ -33,7 +33,7 @@ def slice_of(driver: str, uuid: str) -> dict[str, Any]:
 
 
 def tainted(server: ApiServer) -> dict[str, str]:
-    """The taint of each device that another stack offers too, as `value:effect`."""
+    """The taint of each device that another stack advertises too, as `value:effect`."""
     devices = [device for resource_slice in server.slices for device in resource_slice["spec"].get("devices", [])]
     return {
         device["name"]: f"{taint['value']}:{taint['effect']}"
@@ -76,7 +76,7 @@ async def test_a_new_claim_notices_a_device_plugin_that_came_a_moment_ago(idle_b
     assert (await idle_bench.dra.metrics())['vgpu_dra_other_gpu_stacks{name="nvidia.com/gpu"}'] == 1
 
 
-async def test_the_gpus_of_device_plugin_are_offered_to_no_claim(idle_bench: DraBench, server: ApiServer) -> None:
+async def test_gpus_of_device_plugin_are_not_published_for_claims(idle_bench: DraBench, server: ApiServer) -> None:
     idle_bench.dra.environment["VGPU_DEVICE_PLUGIN_GPUS"] = "5"
     await start(idle_bench, server)
 
