@@ -14,7 +14,7 @@ def test_a_reason_is_told_when_it_begins_and_when_it_changes() -> None:
     assert [fault.begins(reason) for reason in ("disk full", "disk full", "read-only", "disk full")] == [True, False, True, True]
 
 
-def test_a_reason_is_told_again_after_all_was_well() -> None:
+def test_reason_is_reported_again_after_a_recovery() -> None:
     fault = Fault()
     fault.begins("disk full")
 
@@ -33,7 +33,7 @@ def test_the_end_of_one_fault_leaves_those_of_other_things() -> None:
     assert list(faults) == ["b"]
 
 
-def test_the_faults_of_several_things_are_told_apart() -> None:
+def test_faults_of_several_subjects_are_tracked_separately() -> None:
     faults = Faults[str]()
 
     assert faults.replace({"a": "busy", "b": "busy"}) == {"a": "busy", "b": "busy"}

@@ -142,7 +142,7 @@ os.execv(sys.executable, [sys.executable, "-c", *sys.argv[1:]])
 
 
 @pytest.mark.parametrize("what", ["root/etc/hostname", "cwd/.", "environ"])
-def test_container_that_sees_the_hosts_proc_cannot_look_into_a_daemon(what: str) -> None:
+def test_container_that_sees_the_hosts_proc_cannot_inspect_a_daemon(what: str) -> None:
     """Both processes run as root with the same capabilities, so the kernel would allow it."""
     up = PRELUDE + "async def main(stop):\n    say('up')\n    await stop.wait()\nrun.run(main, prog='vgpu-x')\n"
     look = "import os, sys; os.stat(sys.argv[1]) if sys.argv[1].endswith('/.') else open(sys.argv[1]).read()"

@@ -1,4 +1,4 @@
-"""Work in threads: what has a queue in common runs one after the other, also when callers go away."""
+"""Work in threads: what has a queue in common runs one after the other, also when callers are cancelled."""
 
 from __future__ import annotations
 

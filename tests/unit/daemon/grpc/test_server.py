@@ -101,7 +101,7 @@ async def reply_headers(path: Path, raw: bytes) -> dict[str, str]:
     return found
 
 
-async def test_unknown_method_is_unimplemented_with_the_headers_that_go_asks_for(serving: Serving, socket_path: Path) -> None:
+async def test_unknown_method_is_unimplemented_with_the_headers_that_go_expects(serving: Serving, socket_path: Path) -> None:
     async with serving():
         headers = await reply_headers(socket_path, garbage.call("/no.such.Service/Method", garbage.message(b"")))
 

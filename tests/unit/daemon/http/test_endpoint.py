@@ -221,7 +221,7 @@ async def test_the_end_of_a_predecessor_leaves_the_name_to_who_has_taken_it(proc
                 assert await get(session, "/livez") == (200, "ok\n")
 
 
-async def test_who_takes_the_name_clears_away_what_killed_waiting_instances_left(process: Process, short_dir: Path) -> None:
+async def test_instance_that_takes_the_name_removes_the_leftovers_of_killed_standbys(process: Process, short_dir: Path) -> None:
     sockets.publish(short_dir / "d-1.sock", mode=0o600).close()
     with sockets.publish(short_dir / "d-2.sock", mode=0o600):
         async with in_charge(process, short_dir / "d.sock"):

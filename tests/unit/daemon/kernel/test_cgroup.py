@@ -44,7 +44,7 @@ def test_container_is_found_in_every_layout(path: str) -> None:
     assert cgroup.locate(f"0::{path}\n") == ContainerCgroup(pod_uid=POD, container_id=ID, path=path)
 
 
-def test_slice_prefix_and_id_in_one_component_are_taken_apart() -> None:
+def test_slice_prefix_and_id_in_one_component_are_split() -> None:
     """The path when containerd uses systemd and kubelet uses cgroupfs."""
     path = f"/system.slice/{SLICE}:cri-containerd:{ID}"
 

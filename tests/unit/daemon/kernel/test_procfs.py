@@ -102,7 +102,7 @@ def test_conmon_is_not_taken_for_its_container(procfs: Procfs, tmp_path: Path, f
     assert procfs.cgroup_pids("", runtime_id) == (7,)
 
 
-def test_container_that_moved_is_looked_for_again(procfs: Procfs, tmp_path: Path) -> None:
+def test_container_that_moved_is_searched_for_again(procfs: Procfs, tmp_path: Path) -> None:
     first = cgroup(tmp_path / "cgroup", PATH, 7)
     assert procfs.cgroup_pids("", ID) == (7,)
 
@@ -159,7 +159,7 @@ def test_processes_of_nested_cgroups_are_found_however_deep(
     assert procfs.cgroup_pids("", ID) == (50,)
 
 
-def test_more_cgroups_than_are_looked_at_may_hold_processes(procfs: Procfs, tmp_path: Path, deep: DeepCgroups) -> None:
+def test_cgroups_beyond_the_scan_limit_may_hold_processes(procfs: Procfs, tmp_path: Path, deep: DeepCgroups) -> None:
     own = cgroup(tmp_path / "cgroup", PATH)
     deep.below(own, 9_999)
     assert not procfs.has_processes(PATH, ID)
@@ -283,7 +283,7 @@ def test_mounts_of_a_process_that_is_gone_are_none(procfs: Procfs) -> None:
     assert procfs.mountinfo(43, at_most_bytes=10) == b""
 
 
-def test_no_more_of_a_mount_table_is_read_than_asked_for(procfs: Procfs, tmp_path: Path) -> None:
+def test_no_more_of_a_mount_table_is_read_than_requested(procfs: Procfs, tmp_path: Path) -> None:
     proc_file(tmp_path, 42, "mountinfo", "1 0 0:1 / / rw - ext4 x rw\n")
 
     assert procfs.mountinfo(42, at_most_bytes=5) == b"1 0 0"
