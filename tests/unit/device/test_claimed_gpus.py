@@ -32,7 +32,7 @@ def test_a_node_without_dra_plugin_has_no_claims(tmp_path: Path) -> None:
     assert claims(tmp_path / "missing").look() == frozenset()
 
 
-def test_a_claim_with_admin_access_takes_no_gpu_away(tmp_path: Path) -> None:
+def test_a_claim_with_admin_access_withdraws_no_gpu(tmp_path: Path) -> None:
     """It watches the GPUs for as long as the node lives."""
     write(tmp_path, replace(RECORD, results=(replace(WHOLE, has_admin_access=True),)))
 

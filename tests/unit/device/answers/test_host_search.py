@@ -72,7 +72,7 @@ def test_other_technologies_are_found_if_they_are_turned_on(tmp_path: Path) -> N
     assert find_host_files(INVENTORY, IN_CONTAINER, paths, dev=tmp_path / "dev").extras == {}
 
 
-def test_imex_channels_are_found_if_they_are_asked_for(tmp_path: Path) -> None:
+def test_imex_channels_are_found_if_they_are_requested(tmp_path: Path) -> None:
     make(tmp_path, "dev/nvidia-caps-imex-channels/channel0")
     settings = Settings(imex_channels=(0, 1))
 

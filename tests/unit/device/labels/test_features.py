@@ -1,4 +1,4 @@
-"""The node's labels for each way in which its GPUs are offered."""
+"""The node's labels for each way in which its GPUs are advertised."""
 
 from __future__ import annotations
 
@@ -181,7 +181,7 @@ def test_the_strategy_mixed_describes_each_profile_beside_the_whole_gpus() -> No
     assert (large["memory"], large["slices.gi"], large["slices.ci"]) == ("40448", "3", "1")
 
 
-def test_of_several_models_the_one_that_is_offered_whole_is_described() -> None:
+def test_of_several_models_the_one_that_is_advertised_whole_is_described() -> None:
     other = replace(h100(1), name="NVIDIA L4", memory_bytes=23034 * MIB)
     inventory = replace(INVENTORY, gpus=(partitioned(0, MIG), other, replace(other, index=2)))
 
@@ -191,7 +191,7 @@ def test_of_several_models_the_one_that_is_offered_whole_is_described() -> None:
     assert (found["nvidia.com/gpu.memory"], found["nvidia.com/gpu.replicas"]) == ("23034", "1")
 
 
-def test_a_partitioned_gpu_that_is_offered_as_a_whole_has_no_replicas() -> None:
+def test_a_partitioned_gpu_that_is_advertised_as_a_whole_has_no_replicas() -> None:
     gpu = partitioned(0, MIG)
     resource = Resource(name="nvidia.com/gpu", devices=(Device(gpu=gpu, index="0"),))
 

@@ -48,7 +48,7 @@ async def api(server: ApiServer) -> AsyncIterator[KubeApi]:
         await api.close()
 
 
-def test_the_file_has_a_line_for_each_label_and_everybody_may_read_it(path: Path) -> None:
+def test_the_file_has_a_line_for_each_label_and_is_world_readable(path: Path) -> None:
     assert asyncio.run(FeaturesFile(path, clock=lambda: 1700000000.5).ensure(LABELS))
 
     assert path.read_text() == ("nvidia.com/gpu.count=1\nnvidia.com/gpu.product=NVIDIA-L4\nnvidia.com/gfd.timestamp=1700000000\n")

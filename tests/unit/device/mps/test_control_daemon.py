@@ -108,7 +108,7 @@ def test_a_killed_daemon_does_not_serve_and_is_started_again(mps: MpsNode) -> No
     assert mps.ask("get_default_active_thread_percentage") == ["25.0"]
 
 
-def test_an_ended_daemon_leaves_the_gpus_to_everybody(mps: MpsNode) -> None:
+def test_exited_daemon_leaves_the_gpus_open_to_all_processes(mps: MpsNode) -> None:
     mps.daemon().ensure(plan(0, 1))
 
     mps.daemon().end(clients_have_s=1)

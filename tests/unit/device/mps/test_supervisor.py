@@ -134,7 +134,7 @@ def test_daemons_keep_running_while_the_plans_are_unreadable(mps: MpsNode, super
     assert mps.pid()
 
 
-async def test_a_failed_look_does_not_end_the_process_and_its_daemons(
+async def test_failed_poll_does_not_terminate_the_process_and_its_daemons(
     mps: MpsNode, supervisor: Supervisor, virtual_time: VirtualTime
 ) -> None:
     stop = asyncio.Event()

@@ -138,7 +138,7 @@ def test_without_scores_the_gpus_are_on_one_numa_node() -> None:
         ([], [], 1, []),
     ],
 )
-def test_scores_are_not_asked_for_where_there_is_no_choice(
+def test_scores_are_not_requested_where_there_is_no_choice(
     available: list[int], required: list[int], size: int, answer: list[int]
 ) -> None:
     question = PreferenceRequest(available=[gpu_uuid(i) for i in available], required=[gpu_uuid(i) for i in required], size=size)

@@ -1,4 +1,4 @@
-"""Which resources a node has, for each MIG strategy and way of sharing, and what is said where something cannot be offered."""
+"""Which resources a node has, for each MIG strategy and way of sharing, and the warning if one cannot be advertised."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_a_node_without_gpus_has_no_resource(strategy: MigStrategy) -> None:
     assert plan(mig=strategy) == Plan(resources=())
 
 
-def test_strategy_none_offers_a_split_gpu_whole_and_warns() -> None:
+def test_strategy_none_advertises_a_split_gpu_whole_and_warns() -> None:
     found = plan(split(0, "1g.10gb"), h100(1))
 
     assert indexes(found) == {"nvidia.com/gpu": ["0", "1"]}
@@ -60,13 +60,13 @@ def test_strategy_none_offers_a_split_gpu_whole_and_warns() -> None:
     )
 
 
-def test_strategy_single_offers_like_mig_devices_as_gpus() -> None:
+def test_strategy_single_advertises_identical_mig_devices_as_gpus() -> None:
     found = plan(split(0, "1g.10gb", "1g.10gb"), split(1, "1g.10gb"), mig=MigStrategy.SINGLE)
 
     assert (indexes(found), found.faults) == ({"nvidia.com/gpu": ["0:0", "0:1", "1:0"]}, ())
 
 
-def test_strategy_single_offers_nothing_where_only_some_gpus_are_split() -> None:
+def test_strategy_single_advertises_nothing_where_only_some_gpus_are_split() -> None:
     found = plan(split(0, "1g.10gb"), h100(1), h100(2), mig=MigStrategy.SINGLE)
 
     assert found == Plan(
@@ -78,7 +78,7 @@ def test_strategy_single_offers_nothing_where_only_some_gpus_are_split() -> None
     )
 
 
-def test_strategy_single_offers_nothing_where_mig_devices_differ() -> None:
+def test_strategy_single_advertises_nothing_where_mig_devices_differ() -> None:
     found = plan(split(0, "1g.10gb", "3g.40gb"), split(1, "1g.10gb"), mig=MigStrategy.SINGLE)
 
     assert found == Plan(

@@ -159,7 +159,7 @@ def test_a_file_that_is_missing_at_first_is_waited_for_and_one_that_goes_stays_i
     assert kept.file.fault == f"configuration file {path}: cannot be read: No such file or directory"
 
 
-async def test_the_file_is_looked_at_again_and_again(tmp_path: Path) -> None:
+async def test_file_is_polled_repeatedly(tmp_path: Path) -> None:
     path = write(tmp_path / "config.yaml", "mixed")
     kept = Kept(path)
     task = asyncio.create_task(kept.file.serve(every_s=0.01))
