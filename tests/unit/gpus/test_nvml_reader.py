@@ -43,7 +43,7 @@ READ_USERS = """
     node = pathlib.Path(sys.argv[1]).parents[4]
     tell(sorted(NvmlReader(NvmlLibrary(node / "driver"), sys_root=node / "sys").look().users))
 """
-# Looks whenever the test says so, and tells which GPUs it found, how many sessions there were, and what is said to be missing.
+# Polls when the test says so, and reports the GPUs that it found, the number of sessions, and what is missing.
 WATCH = """
     import contextlib, os, pathlib
     from vgpu_gpus.nvml.reader import NvmlReader
@@ -216,7 +216,7 @@ def test_a_gpu_that_never_appears_costs_the_others_no_session(node: Node, watchi
         program.go_on()
 
 
-def test_a_lost_gpu_is_looked_for_beside_the_session_until_it_is_back(node: Node, watching: Callable[[], Program]) -> None:
+def test_a_lost_gpu_is_searched_for_beside_the_session_until_it_is_back(node: Node, watching: Callable[[], Program]) -> None:
     program = watching()
     assert program.hear() == [8, 1, ""]
     node.lose_gpu(GPU1)

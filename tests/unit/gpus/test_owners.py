@@ -1,4 +1,4 @@
-"""Which service offers a GPU, by the two options of the operator."""
+"""Which service advertises a GPU, by the two options of the operator."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ import pytest
 from vgpu_simulator.node.folders import Node, build_node
 from vgpu_testkit.node.nvml_scenario import Program, hear_once
 
-# Looks whenever the test says so. Tells the look, or why there is none, and how many sessions there were.
+# Polls when the test says so. Reports the result, or why there is none, and the number of sessions.
 LOOK = """
     import dataclasses, pathlib
     from vgpu_gpus.nvml.library import NvmlLibrary
@@ -205,7 +205,7 @@ def test_a_mig_device_has_its_size_and_its_own_processes(node: Node, look: Progr
     assert gpus[1]["processes"] == [busy]
 
 
-def test_a_lost_gpu_hides_no_other_and_is_looked_for_now_and_then(node: Node, look: Program) -> None:
+def test_a_lost_gpu_hides_no_other_and_is_searched_for_periodically(node: Node, look: Program) -> None:
     assert look.hear()[1] == 1
     node.lose_gpu(GPU1)
 

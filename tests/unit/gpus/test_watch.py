@@ -47,7 +47,7 @@ class Driver:
 
 
 class Witness:
-    """How the looks ended, in words."""
+    """How the polls ended, in words."""
 
     def __init__(self) -> None:
         self.saw: list[str] = []
@@ -100,7 +100,7 @@ async def test_inventory_is_what_was_read(gpus: InventoryCache, changes: list[st
     assert (gpus.inventory(), gpus.fault, changes) == (INVENTORY, None, ["changed"])
 
 
-async def test_users_are_those_of_the_last_look_that_succeeded(gpus: InventoryCache, driver: Driver) -> None:
+async def test_users_are_those_of_the_last_successful_poll(gpus: InventoryCache, driver: Driver) -> None:
     assert gpus.users() == frozenset()
     await gpus.refresh(patience_s=5)
     driver.says = NotReady("no driver")

@@ -12,21 +12,21 @@ CONTAINED, IGNORED, DISABLED = XidClass.CONTAINED, XidClass.IGNORED, XidClass.DI
 
 
 @pytest.mark.parametrize("code", [13, 31, 43, 45, 68, 8, 32, 39, 63, 69, 92, 105, 121, 135, 154, 161])
-def test_what_asks_for_nothing_or_a_restart_of_the_application_is_benign(code: int) -> None:
+def test_xid_that_needs_no_action_or_an_application_restart_is_benign(code: int) -> None:
     assert XidRules().classify(code) is BENIGN
 
 
 @pytest.mark.parametrize("code", [46, 62, 64, 79, 95, 109, 110, 119, 120, 140, 143, 158])
-def test_what_asks_for_a_reset_or_more_needs_one(code: int) -> None:
+def test_xid_whose_remedy_is_a_reset_or_more_needs_a_reset(code: int) -> None:
     assert XidRules().classify(code) is NEEDS_RESET
 
 
 @pytest.mark.parametrize("code", [0, 1, 74, 144, 150, 168, 173, 999])
-def test_what_has_no_known_remedy_keeps_new_work_away_for_a_while(code: int) -> None:
+def test_xid_without_a_known_remedy_blocks_new_work_for_a_while(code: int) -> None:
     assert XidRules().classify(code) is CRITICAL
 
 
-def test_a_memory_error_is_told_apart_from_whom_it_met() -> None:
+def test_memory_error_xids_are_distinguished_from_containment_xids() -> None:
     assert [XidRules().classify(code) for code in (48, 171, 94, 95)] == [XidClass.MEMORY, XidClass.MEMORY, CONTAINED, NEEDS_RESET]
 
 
@@ -89,7 +89,7 @@ def test_list_of_xids_is_read_as_the_device_plugin_reads_it(text: str, parsed: X
         ("all", "all", True, True),
     ],
 )
-def test_what_is_looked_at_where_checks_are_switched_off(enabled: str, disabled: str, at_anything: bool, beyond: bool) -> None:
+def test_disabled_checks_determine_what_is_monitored(enabled: str, disabled: str, at_anything: bool, beyond: bool) -> None:
     rules = XidRules(enabled=parse_xids(enabled), disabled=parse_xids(disabled))
 
     assert (rules.checks_anything, rules.checks_beyond_xids) == (at_anything, beyond)

@@ -107,20 +107,20 @@ def test_the_other_gpus_are_none_the_worse() -> None:
     assert node.taints.keys() == {A}
 
 
-# Recovery by clean looks.
+# Recovery by clean polls.
 
 
 @pytest.mark.parametrize(
     "cause",
     [
-        # An event since the last look makes the look that follows it no clean one.
+        # An event since the last poll makes the next poll unclean.
         [xid(74), look()],
         [xid(31), look()],
         [ecc, look()],
         [look(Reading(recovery_action=1))],
     ],
 )
-def test_a_taint_goes_after_three_clean_looks_in_a_row(cause: list[Step]) -> None:
+def test_taint_is_removed_after_three_consecutive_clean_polls(cause: list[Step]) -> None:
     told = after(*cause)
 
     assert marks(after(look(), look(), node=told)) == marks(told) != []
@@ -200,7 +200,7 @@ def test_what_needs_a_reset_stays_where_the_driver_cannot_say_that_there_was_one
     assert node.gpus[A].message == "XID 109 was reported, which requires a reset of the GPU"
 
 
-def test_what_needs_a_reset_goes_when_the_driver_asks_for_none() -> None:
+def test_reset_taint_is_removed_when_the_driver_requests_no_reset() -> None:
     asking, satisfied = look(Reading(recovery_action=1)), look(Reading(recovery_action=0, needs_reset=True))
     node = after(xid(109), *[asking] * 10)
     assert marks(node) == ["xid=109:NoSchedule", "recovery-action=gpu-reset:NoSchedule"]
@@ -241,14 +241,14 @@ def test_next_memory_error_is_evaluated_independently() -> None:
     assert marks(node) == ["ecc=uncorrectable:NoSchedule", "xid=94:None"]
 
 
-def test_a_contained_memory_error_does_not_hide_that_the_driver_asks_for_a_reset() -> None:
+def test_a_contained_memory_error_does_not_hide_that_the_driver_requests_a_reset() -> None:
     assert "recovery-action=drain-and-reset:NoSchedule" in marks(after(xid(94), look(Reading(recovery_action=4))))
 
 
 # MIG devices.
 
 
-def test_an_xid_of_a_mig_device_concerns_it_alone_and_goes_by_clean_looks() -> None:
+def test_an_xid_of_a_mig_device_concerns_it_alone_and_clears_after_clean_polls() -> None:
     node = after(xid(74, of=MIG.uuid), look())
 
     assert (marks(node), marks(node, MIG.uuid), marks(node, OTHER_MIG.uuid)) == ([], ["xid=74:NoSchedule"], [])
@@ -410,7 +410,7 @@ STEPS = st.lists(st.one_of(EVENTS, READINGS.map(look), st.just(look(None))), max
 
 
 @given(STEPS, st.lists(READINGS, min_size=1, max_size=8), st.integers(1, 7))
-def test_nothing_heals_while_the_driver_asks_for_recovery(steps: list[Step], readings: list[Reading], action: int) -> None:
+def test_nothing_heals_while_the_driver_requests_recovery(steps: list[Step], readings: list[Reading], action: int) -> None:
     node = after(*steps, xid(79))
 
     for reading in readings:
@@ -437,7 +437,7 @@ def test_the_strongest_effect_does_not_depend_on_the_order_of_events(steps: list
 
 
 @given(STEPS)
-def test_a_driver_that_asks_for_nothing_ends_every_taint_but_that_of_missing_events(steps: list[Step]) -> None:
+def test_a_driver_that_requests_no_action_clears_every_taint_but_that_of_missing_events(steps: list[Step]) -> None:
     node = after(*steps, *[look(Reading(recovery_action=0))] * 100)
 
     assert {taint.key for of_device in node.taints.values() for taint in of_device} <= {taints.UNMONITORED}

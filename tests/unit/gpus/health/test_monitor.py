@@ -289,7 +289,7 @@ async def test_where_no_event_counts_no_gpu_is_unmonitored_whatever_was_known(
         task.cancel()
 
 
-async def test_proof_of_life_is_the_older_of_looks_and_beats(serving: Silence, monitor: HealthMonitor, clock: Clock) -> None:
+async def test_proof_of_life_is_the_older_of_polls_and_heartbeats(serving: Silence, monitor: HealthMonitor, clock: Clock) -> None:
     assert (monitor.quiet_s, monitor.is_alive) == (0, True)
 
     clock.now += 12
@@ -340,7 +340,7 @@ async def test_error_of_an_unknown_gpu_instance_is_attributed_to_the_gpu(monitor
 
 
 @pytest.mark.usefixtures("serving")
-async def test_a_memory_error_has_the_gpus_looked_at_which_decides(monitor: HealthMonitor, told: Told) -> None:
+async def test_memory_error_triggers_a_poll_that_decides(monitor: HealthMonitor, told: Told) -> None:
     monitor.heard(Event(gpu=GPU2, kind=EventKind.UNCORRECTED_ECC))
     assert (told.looks, monitor.taints()) == (1, {})
 
