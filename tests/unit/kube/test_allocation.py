@@ -65,7 +65,7 @@ def test_results_of_ours_are_taken_in_the_claims_order() -> None:
     )
 
 
-def test_what_the_author_asked_for_is_known_beside_what_was_given() -> None:
+def test_requested_amounts_are_known_alongside_the_allocated_ones() -> None:
     wish = {"name": "small", "capacity": {"requests": {"memory": "8k"}}}
     doc = claim(RESULT, {**RESULT, "request": "server/small"}, {**RESULT, "request": "rest"})
     requests = [

@@ -69,7 +69,7 @@ def _given(*results: Document) -> Document:
         ({"spec": {}}, (0, 0)),
     ],
 )
-def test_a_claim_takes_what_it_asks_for(claim: Document, taken: tuple[int, int]) -> None:
+def test_a_claim_takes_what_it_requests(claim: Document, taken: tuple[int, int]) -> None:
     assert _taken(claim) == taken
 
 

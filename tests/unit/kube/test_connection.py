@@ -111,7 +111,7 @@ async def test_a_status_is_an_error_by_its_reaction_and_says_what_the_server_sai
 
 
 @pytest.mark.parametrize("text", ["", "<html>", "[]", "null", "1", '"ok"', '{"a":', "[" * 9000])
-async def test_an_answer_that_is_no_object_came_from_something_else(text: str) -> None:
+async def test_response_that_is_not_an_object_is_attributed_to_another_server(text: str) -> None:
     async with answering(always(200, text)) as api:
         with pytest.raises(ApiUnavailable, match="did not come from"):
             await api.request("GET", "/x")

@@ -227,7 +227,7 @@ def test_entry_of_a_claims_spec_is_the_claims_own() -> None:
     assert [config.source for config in configs(entry)] == [ConfigSource.CLAIM]
 
 
-def test_configuration_of_another_driver_is_not_looked_at() -> None:
+def test_configuration_of_another_driver_is_ignored() -> None:
     entries = [row({"kind": "Anything"}, driver="gpu.example.com", source="Elsewhere"), row(gpu())]
 
     (config,) = configs(*entries)

@@ -71,7 +71,7 @@ def test_containers_are_found_in_the_pods_order_with_what_they_refer_to() -> Non
         ({"capabilities": {"drop": ["ALL"]}}, (False, False)),
     ],
 )
-def test_container_comes_with_the_privileges_that_it_asks_for(security: Any, privileges: tuple[bool, bool]) -> None:
+def test_container_comes_with_the_privileges_that_it_requests(security: Any, privileges: tuple[bool, bool]) -> None:
     spec = {
         "resourceClaims": [entry("gpus", claim="two-workers")],
         "containers": [using("train", {"name": "gpus"}, securityContext=security)],

@@ -77,7 +77,7 @@ class TestUpstreamsExamples:
     def test_init_container_joins_the_app_container_that_comes_after_it(self) -> None:
         assert plan(init("warm", 0, "a"), consumer("zap", None)) == [(["zap", "warm"], ["a", "b"])]
 
-    def test_pairs_of_init_and_app_containers_stay_apart(self) -> None:
+    def test_pairs_of_init_and_app_containers_stay_separate(self) -> None:
         containers = [init("init-a", 0, "a"), init("init-b", 1, "b"), consumer("app-a", "a"), consumer("app-b", "b")]
 
         assert plan(*containers) == [(["app-a", "init-a"], ["a"]), (["app-b", "init-b"], ["b"])]
