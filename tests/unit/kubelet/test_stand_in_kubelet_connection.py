@@ -189,7 +189,7 @@ async def test_health_that_kubelet_can_make_nothing_of_ends_the_test(kubelet_dir
     assert words in str(faults[0])
 
 
-async def test_plugin_without_health_is_asked_for_it_again_and_again(kubelet_dir: Path) -> None:
+async def test_health_call_of_a_plugin_without_health_is_retried_repeatedly(kubelet_dir: Path) -> None:
     timings = Timings(health_retry_s=0.01)
     async with sample.registered(kubelet_dir, sample.ServiceV1(), timings=timings) as kubelet:
         await kubelet.until(lambda: kubelet.health_attempts(DRIVER) >= 3)
