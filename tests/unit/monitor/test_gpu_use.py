@@ -77,7 +77,7 @@ def test_what_is_given_is_not_known_without_the_claims() -> None:
     assert (shown.memory_given_bytes, shown.compute_given_percent, shown.memory_used_bytes) == (None, None, GIB)
 
 
-def test_faults_are_those_that_keep_new_work_away() -> None:
+def test_faults_are_those_that_block_new_work() -> None:
     health = NodeHealth(
         boot_id=BOOT_ID, gpus={gpu_uuid(0): DeviceHealth(benign_xid=31), gpu_uuid(1): DeviceHealth(critical_xid=95)}
     )

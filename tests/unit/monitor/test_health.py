@@ -1,4 +1,4 @@
-"""The health of the GPUs, as the service has it that gives them away."""
+"""The health of the GPUs, as reported by the service that advertises them."""
 
 from __future__ import annotations
 
