@@ -115,7 +115,7 @@ def test_readings_are_those_of_the_state_file(start: Start, node: Node) -> None:
     assert program.hear() == [[1, 1], 7, 14, 0]
 
 
-def test_load_of_a_process_is_told_if_it_was_busy_since_the_last_look(start: Start, node: Node) -> None:
+def test_process_utilization_is_reported_if_it_was_busy_since_the_last_query(start: Start, node: Node) -> None:
     def load(state: dict[str, Any]) -> None:
         state["gpus"][1]["processes"] = [
             {"pid": 4711, "used_mib": 0, "sm_percent": 30, "decoder_percent": 5},
