@@ -90,7 +90,7 @@ def test_session_that_ends_begins_the_two_minutes(health: Health, clock: _Clock)
     )
 
 
-def test_restart_is_asked_for_once_until_a_session_stood_again(health: Health, clock: _Clock, tmp_path: Path) -> None:
+def test_restart_is_requested_once_until_a_session_is_established_again(health: Health, clock: _Clock, tmp_path: Path) -> None:
     health.connected()
     clock.now += 121
     assert health.live() is not None

@@ -123,7 +123,7 @@ async def test_foreign_containers_are_created_while_dra_plugin_is_unavailable(wi
     assert await without_dra.call("CreateContainer", messages.create(env=())) == Response()
 
 
-async def test_away_dra_plugin_is_an_error_reply_at_once(
+async def test_unavailable_dra_plugin_causes_an_immediate_error_reply(
     without_dra: PluginConnection, config: Config, virtual_time: VirtualTime
 ) -> None:
     begun_s = virtual_time.now_s
@@ -206,7 +206,7 @@ async def test_container_with_too_many_mounts_is_rejected_without_a_call(attache
 
 
 async def test_container_with_too_many_mounts_does_not_start(attached: PluginConnection, dra: FakePartitions) -> None:
-    """It was created while nri-plugin was away."""
+    """It was created while nri-plugin was unavailable."""
     request = messages.start()
     request.container.mounts.extend(nri.Mount(destination=f"/data/{n}", source="/vol") for n in range(2048))
 
@@ -219,7 +219,7 @@ async def test_container_with_too_many_mounts_does_not_start(attached: PluginCon
 async def test_container_with_too_long_an_environment_is_rejected_only_with_a_grant(
     attached: PluginConnection, dra: FakePartitions
 ) -> None:
-    """To look at 600 000 variables takes a tenth of a second, in which no other container of the node can be created."""
+    """Scanning 600 000 variables takes a tenth of a second, in which no other container of the node can be created."""
     variables = tuple(f"{number}=" for number in range(1 << 16))
 
     foreign = await attached.call("CreateContainer", messages.create(env=variables))
@@ -323,7 +323,7 @@ async def test_start_told_by_state_change_is_recorded_too(attached: PluginConnec
     assert (asked.runtime_id, asked.pid) == (ID, 4711)
 
 
-async def test_start_of_a_container_that_was_created_through_us_does_not_ask_for_a_partition(
+async def test_start_of_a_container_that_was_created_through_us_does_not_request_a_partition(
     attached: PluginConnection, dra: FakePartitions
 ) -> None:
     await attached.call("CreateContainer", messages.create())
@@ -335,7 +335,7 @@ async def test_start_of_a_container_that_was_created_through_us_does_not_ask_for
 
 
 async def test_start_of_another_container_tells_dra_plugin_all_of_it(attached: PluginConnection, dra: FakePartitions) -> None:
-    """The container may have been created while nri-plugin was away, on a partition that was made at Prepare."""
+    """The container may have been created while nri-plugin was unavailable, on a partition that was made at Prepare."""
     await attached.call("StartContainer", messages.start("b" * 64))
 
     (asked,) = dra.asked("RecordStart")
@@ -397,7 +397,7 @@ async def test_rollback_of_a_rejected_create_is_forwarded(attached: PluginConnec
     assert [request.stage for request in dra.asked("ReleasePartition")] == [1, 2]
 
 
-async def test_release_is_answered_before_the_next_create_is_asked_for(attached: PluginConnection, dra: FakePartitions) -> None:
+async def test_release_is_answered_before_the_next_create_is_requested(attached: PluginConnection, dra: FakePartitions) -> None:
     await attached.call("CreateContainer", messages.create())
     await attached.call("StopContainer", messages.stop())
     await attached.call("CreateContainer", messages.create("b" * 64))

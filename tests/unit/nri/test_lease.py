@@ -224,7 +224,7 @@ async def test_next_dra_plugin_is_told_of_the_session_at_once(runtime: RuntimeEn
             await second.wait_for("Synchronize")
 
 
-async def test_release_said_to_an_away_dra_plugin_is_delivered_when_it_is_back(
+async def test_release_for_an_unavailable_dra_plugin_is_delivered_when_it_returns(
     runtime: RuntimeEnd, config: Config, timing: app.Timing
 ) -> None:
     fake = FakePartitions()

@@ -67,7 +67,7 @@ def test_answer_without_payload_is_no_bytes() -> None:
     assert envelope.encode_response(Response()) == b""
 
 
-def test_message_that_is_no_text_is_still_sent() -> None:
+def test_message_that_is_not_valid_text_is_still_sent() -> None:
     sent = envelope.encode_response(Response(code=13, message="cannot open \udcff"))
 
     assert envelope.decode_response(sent) == Response(code=13, message="cannot open ?")

@@ -21,7 +21,7 @@ def test_frame_is_id_length_payload_in_big_endian() -> None:
     assert mux.encode_frame(1, b"abc") == b"\0\0\0\x01\0\0\0\x03abc"
 
 
-def test_frames_of_both_connections_are_told_apart() -> None:
+def test_frames_of_both_connections_are_separated() -> None:
     data = mux.encode_frame(1, b"ab") + mux.encode_frame(2, b"xyz") + mux.encode_frame(1, b"c")
 
     chunks = mux.MuxReader().receive_data(data)

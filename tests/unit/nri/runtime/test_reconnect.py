@@ -104,7 +104,7 @@ async def test_runtime_that_ends_after_a_lasting_session_is_dialled_briskly(
                 await dra.wait_for("RenewSession")
 
 
-async def test_runtime_that_ends_the_connection_before_its_list_is_told_apart(
+async def test_runtime_that_closes_the_connection_before_its_list_is_distinguished(
     runtime: RuntimeEnd, plugin: None, config: Config
 ) -> None:
     first = await runtime.accept()
