@@ -213,7 +213,7 @@ async def test_a_uuid_copied_to_another_pod_binds_nothing(node: RegistryNode, dr
 
 
 @pytest.mark.usefixtures("registry")
-async def test_a_call_that_goes_on_by_its_names_asks_for_its_uuid_no_more(
+async def test_call_that_continues_by_its_names_no_longer_requests_its_uuid(
     node: RegistryNode, dra: DraStandIn, channel: Channel
 ) -> None:
     node.runs(CONTAINER, [ME])

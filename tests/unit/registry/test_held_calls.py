@@ -67,7 +67,7 @@ async def test_a_container_has_at_most_1024_calls_held_and_another_is_not_touche
     assert str(caught.value) == f"container {CONTAINER.runtime_id} has 1024 calls waiting, which is the limit"
 
 
-async def test_a_process_has_at_most_1024_calls_looked_at(
+async def test_a_process_has_at_most_1024_calls_examined(
     node: RegistryNode, parts: Parts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node.process(ME, CONTAINER.cgroup)

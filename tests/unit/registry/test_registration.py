@@ -183,7 +183,7 @@ async def test_a_container_that_floods_does_not_delay_another(
 
 
 @pytest.mark.usefixtures("registry", "dra")
-async def test_a_caller_that_goes_away_leaves_nothing(node: RegistryNode, channel: Channel) -> None:
+async def test_a_caller_that_disconnects_leaves_nothing(node: RegistryNode, channel: Channel) -> None:
     node.runs(CONTAINER, [ME])
 
     async with asyncio.TaskGroup() as tasks:

@@ -143,9 +143,7 @@ async def test_the_partition_of_a_container_of_two_claims_is_the_one_that_no_oth
     assert [h.partition for h in await index.holdings()] == [holding.partition]
 
 
-async def test_one_partition_is_looked_at_for_one_container_without_the_rest_of_the_tree(
-    node: RegistryNode, index: Index
-) -> None:
+async def test_one_partition_is_read_for_one_container_without_the_rest_of_the_tree(node: RegistryNode, index: Index) -> None:
     await index.build()
     node.bind(ONE)
     partition = PartitionRef(ONE.claim_uid, ONE.partition)
