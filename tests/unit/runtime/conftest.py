@@ -77,7 +77,7 @@ async def isolated(runtime: StandInRuntime) -> StandInRuntime:
 
 @pytest.fixture
 def until() -> Callable[[Callable[[], bool]], Awaitable[None]]:
-    """Waits for a change that no event reports: the runtime finds new processes by looking."""
+    """Waits for a change that no event reports: the runtime finds new processes by polling."""
 
     async def wait(condition: Callable[[], bool]) -> None:
         async with asyncio.timeout(PATIENCE_S):

@@ -47,7 +47,7 @@ def test_missing_devices_are_all_named(tmp_path: Path) -> None:
     assert str(refusal.value) == "unresolvable CDI devices vendor.test/claim=two, other/x=y"
 
 
-def test_device_in_two_files_is_offered_by_neither(tmp_path: Path) -> None:
+def test_device_in_two_files_is_provided_by_neither(tmp_path: Path) -> None:
     _write(tmp_path, "a.json", {"one": {"env": ["A=1"]}, "two": {"env": ["A=1"]}})
     _write(tmp_path, "b.json", {"one": {"env": ["A=2"]}})
 
@@ -69,11 +69,11 @@ def test_invalid_file_is_left_out_and_harms_no_other(tmp_path: Path) -> None:
     assert sorted(folder.faults) == ["half.json", "old.json"]
 
 
-def test_missing_folder_offers_nothing(tmp_path: Path) -> None:
+def test_missing_folder_provides_nothing(tmp_path: Path) -> None:
     assert cdi_apply.read_folder(tmp_path / "absent").devices == {}
 
 
-def test_cache_offers_what_the_folder_has_now(tmp_path: Path) -> None:
+def test_cache_provides_what_the_folder_has_now(tmp_path: Path) -> None:
     """Files come, are replaced by rename and go; one that stays is the same value."""
     cache = cdi_apply.CdiCache(tmp_path)
     _write(tmp_path, "a.json", {"one": {"env": ["A=1"]}})

@@ -87,7 +87,7 @@ async def test_root_in_the_container_cannot_change_a_read_only_mount(
 
 
 @pytest.mark.privileged
-async def test_user_of_the_container_is_the_one_asked_for(isolated: StandInRuntime) -> None:
+async def test_container_runs_as_the_requested_user(isolated: StandInRuntime) -> None:
     pod = await isolated.run_pod()
 
     container = await isolated.run_container(pod, ContainerSpec(run_as_user=1000, run_as_group=2000))

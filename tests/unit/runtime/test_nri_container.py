@@ -24,7 +24,7 @@ def _recorded(line: str) -> nri.CreateContainerRequest:
 
 
 def _view_like(recorded: nri.CreateContainerRequest, folder: Path) -> ContainerView:
-    """A container asked for as the recorded one was."""
+    """A container requested as the recorded one was."""
     pod = Pod(id=recorded.pod.id, spec=PodSpec(name=recorded.pod.name, namespace=recorded.pod.namespace, uid=recorded.pod.uid))
     spec = ContainerSpec(name=recorded.container.name, env={"PORT": "8080"})
     asked: wire.ContainerConfig = cri_config.container_config(KubeletFolders(logs=folder, pods=folder), pod.spec, spec)
