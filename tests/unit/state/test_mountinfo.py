@@ -102,7 +102,7 @@ def test_optional_fields_may_be_many_or_none() -> None:
 @pytest.mark.parametrize(
     "line", ["", "7", "7 1 0:5 / /a rw tmpfs t rw x y", "x 1 0:5 / /a rw - tmpfs t rw", "7 1 0:5 / /a rw a b c -"]
 )
-def test_line_that_is_none_is_left_out(line: str) -> None:
+def test_invalid_line_is_skipped(line: str) -> None:
     assert mountinfo.parse_mountinfo(f"{line}\n8 1 0:5 / /b rw - xfs t rw") == (
         MountEntry(mount_id=8, parent_id=1, device="0:5", root="/", mount_point="/b", fs_type="xfs", is_read_only=False),
     )

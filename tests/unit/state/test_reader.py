@@ -41,7 +41,7 @@ def test_claims_and_partitions_are_those_with_a_directory(layout: Layout) -> Non
     assert reader.binding(CLAIM_UID, PARTITION) == BINDING
 
 
-def test_what_is_being_made_or_thrown_away_is_unseen(layout: Layout, partition: Path) -> None:
+def test_entries_that_are_being_created_or_discarded_are_ignored(layout: Layout, partition: Path) -> None:
     claims = Path(layout.claims)
     for name in (".trash", f".new-{OTHER}", "lost+found", OTHER.upper()):
         (claims / name).mkdir()
