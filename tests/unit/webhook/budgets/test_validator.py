@@ -195,7 +195,7 @@ def _review(resource: str, document: Document, *, is_dry_run: bool = False) -> R
 
 
 async def _settle() -> None:
-    """Everybody goes on until they wait for the API server."""
+    """Runs all tasks until they wait for the API server."""
     for _ in range(8):
         await asyncio.sleep(0)
 
@@ -264,7 +264,7 @@ async def test_retry_is_not_denied_because_of_the_first_attempt() -> None:
     )
 
 
-async def test_a_claim_that_is_gone_before_anybody_saw_it_takes_nothing() -> None:
+async def test_claim_deleted_before_any_replica_saw_it_is_not_charged() -> None:
     world = World(is_brisk=True)
     task = world.ask(60, 0, name="short")
     await task

@@ -31,7 +31,7 @@ def spec(found: Changes) -> dict[str, Any]:
 
 
 def request(document: Mapping[str, Any], **options: Any) -> dict[str, Any]:
-    """What the one claim of the pod asks for."""
+    """What the one claim of the pod requests."""
     (template,) = changes(document, **options).templates
     (asked,) = template["spec"]["spec"]["devices"]["requests"]
     return dict(asked)
@@ -243,7 +243,7 @@ def test_what_has_no_counterpart_is_named() -> None:
     )
 
 
-def test_each_container_has_a_claim_and_an_init_container_uses_that_of_one_that_asks_for_the_same() -> None:
+def test_each_container_has_a_claim_and_an_init_container_uses_that_of_one_with_the_same_request() -> None:
     same, other = {"vgpu_number": 1, "vgpu_cores": 10}, {"vgpu_number": 1, "vgpu_cores": 20}
     document = pod(
         box("a", **same),
@@ -322,7 +322,7 @@ def test_equal_pods_share_a_template_on_one_day() -> None:
         pod(box(gpu=1), annotations={"nvidia.com/device-topology-mode": "numa"}),
     ],
 )
-def test_a_pod_that_asks_for_nothing_by_old_names_stays_as_it_is(document: Any) -> None:
+def test_a_pod_that_requests_nothing_by_old_names_stays_as_it_is(document: Any) -> None:
     assert plan_changes(document, "research", ConversionContext(day=_DAY, gpu_memories=(), unit_mib=1)) is None
 
 

@@ -37,7 +37,7 @@ def test_the_old_names_go_again_and_the_claims_stay() -> None:
     assert plan_reapply(applied, before) == ({"op": "replace", "path": "/spec", "value": before["spec"]},)
 
 
-def test_a_manifest_that_asks_for_something_else_is_left_to_the_api_server() -> None:
+def test_a_manifest_that_requests_something_else_is_left_to_the_api_server() -> None:
     applied = pod(limits={"nvidia.com/vgpu-number": "1", "nvidia.com/vgpu-memory": "2048"})
 
     assert plan_reapply(applied, pod()) == ()

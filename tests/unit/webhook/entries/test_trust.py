@@ -34,7 +34,7 @@ def test_nothing_is_written_if_the_authority_is_already_present() -> None:
         assert with_trust(right, _NEW, _NOW) == right
 
 
-def test_configuration_that_cert_manager_looks_after_is_left_alone() -> None:
+def test_configuration_that_cert_manager_manages_is_left_alone() -> None:
     injected = _configuration(_OLD, annotations={"cert-manager.io/inject-ca-from": "vgpu-manager/webhook"})
 
     assert with_trust(injected, _NEW, _NOW) == injected

@@ -97,7 +97,7 @@ async def test_malformed_request_is_rejected_and_the_next_is_answered(server: Se
 
 
 @pytest.mark.parametrize(("length", "status"), [(9, 408), (9_000_000, 413)])
-async def test_client_that_keeps_the_body_back_or_has_too_much_is_sent_away(server: Served, length: int, status: int) -> None:
+async def test_client_that_withholds_the_body_or_sends_too_much_is_rejected(server: Served, length: int, status: int) -> None:
     reader, writer = await server.connect()
     writer.write(b"POST /advice HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n{" % length)
 
