@@ -78,17 +78,17 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Shows what became of the pods of test_vgpu_kills, by the process that was killed."""
-    reports = [one for some in terminalreporter.stats.values() for one in some if getattr(one, "when", None) == "call"]
-    rounds = [value for one in reports for name, value in one.user_properties if name == "round"]
+    reports = [report for group in terminalreporter.stats.values() for report in group if getattr(report, "when", None) == "call"]
+    rounds = [value for report in reports for name, value in report.user_properties if name == "round"]
     if not rounds:
         return
     terminalreporter.section("pods while a process was killed")
     terminalreporter.write_line("| killed | rounds | running | failed | stuck | slowest pod |")
     terminalreporter.write_line("|---" * 6 + "|")
-    for killed in dict.fromkeys(one["killed"] for one in rounds):
-        those = [one for one in rounds if one["killed"] == killed]
-        counts = [sum(one.get(kind, 0) for one in those) for kind in ("running", "failed", "stuck")]
-        cells = [killed, len(those), *counts, f"{max(one['seconds'] for one in those)} s"]
+    for killed in dict.fromkeys(result["killed"] for result in rounds):
+        matching = [result for result in rounds if result["killed"] == killed]
+        counts = [sum(result.get(kind, 0) for result in matching) for kind in ("running", "failed", "stuck")]
+        cells = [killed, len(matching), *counts, f"{max(result['seconds'] for result in matching)} s"]
         terminalreporter.write_line(f"| {' | '.join(map(str, cells))} |")
 
 
@@ -241,6 +241,6 @@ def eager_claims(running_cluster: Cluster) -> Iterator[None]:
 
 @pytest.fixture
 def namespace(vgpu: VgpuCluster, cluster: Cluster) -> Iterator[Namespace]:
-    """A namespace without pods and claims, on a node whose cluster is well."""
+    """Yields a namespace without pods and claims, on a healthy cluster."""
     with opened(vgpu) as found:
         yield found

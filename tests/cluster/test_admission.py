@@ -1,4 +1,4 @@
-"""The admission policies of our components, on a real API server: which pods they refuse, and which they let through."""
+"""The admission policies of our components, on a real API server: which pods they deny, and which they admit."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ def _under(runtime_class: str) -> Object:
 
 
 def _answer(cluster: Cluster, pod: Object, *, namespace: str = "default") -> str | None:
-    """Why the API server refuses the pod. None: it would create it."""
+    """Returns why the API server rejects the pod, or None if it would create it."""
     try:
         cluster.api.create(f"/api/v1/namespaces/{namespace}/pods?dryRun=All", pod)
     except ApiError as refusal:
@@ -140,7 +140,7 @@ def _answer(cluster: Cluster, pod: Object, *, namespace: str = "default") -> str
 
 
 @pytest.mark.parametrize("case", _REFUSED)
-def test_pod_that_could_replace_its_limits_is_refused(guarded: Cluster, case: str) -> None:
+def test_pod_that_could_replace_its_limits_is_rejected(guarded: Cluster, case: str) -> None:
     pod, words = _REFUSED[case]
 
     answer = _answer(guarded, pod)
@@ -155,7 +155,7 @@ def test_other_pods_are_created(guarded: Cluster, case: str) -> None:
     assert _answer(guarded, _ALLOWED[case]) is None
 
 
-def test_ephemeral_container_with_such_a_volume_is_refused(guarded: Cluster) -> None:
+def test_ephemeral_container_with_such_a_volume_is_rejected(guarded: Cluster) -> None:
     document = _mounting("/data")
     document["spec"]["nodeName"] = "nowhere"
     name = guarded.api.create(PODS, document)["metadata"]["name"]
@@ -169,7 +169,7 @@ def test_ephemeral_container_with_such_a_volume_is_refused(guarded: Cluster) -> 
 
 
 @pytest.mark.parametrize("runtime_class", _NVIDIAS)
-def test_runtime_class_that_gives_all_gpus_is_refused_outside_our_namespace(guarded: Cluster, runtime_class: str) -> None:
+def test_runtime_class_that_exposes_all_gpus_is_rejected_outside_our_namespace(guarded: Cluster, runtime_class: str) -> None:
     answer = _answer(guarded, _under(runtime_class))
 
     assert answer is not None

@@ -20,44 +20,46 @@ OF_KUEUE = "workloads"
 
 def test_recommended_kubectl_commands_exist(cluster: Cluster, namespace: Namespace) -> None:
     plurals = kubectl(cluster, "api-resources", "-o", "name").split()
-    kinds = {name for one in plurals for name in (one.partition(".")[0], re.sub("e?s$", "", one.partition(".")[0]))}
-    kinds |= {one.partition(".")[0].removesuffix("s") for one in plurals} | {OF_KUEUE}
+    kinds = {name for plural in plurals for name in (plural.partition(".")[0], re.sub("e?s$", "", plural.partition(".")[0]))}
+    kinds |= {plural.partition(".")[0].removesuffix("s") for plural in plurals} | {OF_KUEUE}
     options, commands = kubectl(cluster, "options"), advice.commands("kubectl")
-    usages = {verb: kubectl(cluster, verb, "--help") + options for verb in {one[0] for one in commands}}
+    usages = {verb: kubectl(cluster, verb, "--help") + options for verb in {command[0] for command in commands}}
 
     assert ("get", "resourceslices") in commands
     assert advice.undocumented_flags(("scale", "--replica=2"), usages["scale"]) == ["--replica"]
-    assert [one for one in commands if advice.undocumented_flags(one, usages[one[0]])] == []
-    assert {kind for one in commands if (kind := _kind(one))} - kinds == set()
+    assert [command for command in commands if advice.undocumented_flags(command, usages[command[0]])] == []
+    assert {kind for command in commands if (kind := _kind(command))} - kinds == set()
 
 
 def test_recommended_helm_commands_exist() -> None:
-    of_the_chart = [one.text for one in advice.messages() if one.origin.startswith("deploy/helm") and "helm " in one.text]
+    of_the_chart = [
+        message.text for message in advice.messages() if message.origin.startswith("deploy/helm") and "helm " in message.text
+    ]
     commands = advice.commands("helm")
-    usages = {verb: helm(verb, "--help") for verb in {one[0] for one in commands}}
+    usages = {verb: helm(verb, "--help") for verb in {command[0] for command in commands}}
 
-    assert "--reset-then-reuse-values" in {word for one in commands for word in one}
-    assert [one for one in commands if advice.undocumented_flags(one, usages[one[0]])] == []
+    assert "--reset-then-reuse-values" in {word for command in commands for word in command}
+    assert [command for command in commands if advice.undocumented_flags(command, usages[command[0]])] == []
     assert [text for text in of_the_chart if advice.undocumented_flags(tuple(text.split()), "".join(usages.values()))] == []
 
 
 def test_recommended_feature_gates_and_flags_of_kubernetes_exist(cluster: Cluster, namespace: Namespace) -> None:
-    gates = {gate for one in advice.messages() for gate in re.findall(rf"\b{advice.KUBERNETES_GATE}", one.text)}
+    gates = {gate for message in advice.messages() for gate in re.findall(rf"\b{advice.KUBERNETES_GATE}", message.text)}
     known = re.findall(r'^kubernetes_feature_enabled\{name="(\w+)"', kubectl(cluster, "get", "--raw", "/metrics"), re.M)
     usage = subprocess.run([cluster.kubectl.with_name("kubelet"), "--help"], capture_output=True, text=True, check=True).stdout
 
     assert "DRAConsumableCapacity" in gates
     assert gates - set(known) == ({"SchedulerPreQueueingHints"} if cluster.version < "v1.37" else set())
-    assert [one for one in advice.commands("kubelet") if advice.undocumented_flags(one, usage)] == []
+    assert [command for command in advice.commands("kubelet") if advice.undocumented_flags(command, usage)] == []
 
 
 def test_second_replica_on_one_claim_starts_with_the_advised_template(cluster: Cluster, namespace: Namespace) -> None:
     shared = namespace.claim(SHARE)
     first, second = pod(shared, Box()), pod(shared, Box())
     # Both are admitted before either holds the claim, like the replicas of a Deployment.
-    for one in (first, second):
-        one["spec"]["schedulingGates"] = [{"name": "example.com/test"}]
-    names = [namespace.create(one) for one in (first, second)]
+    for gated_pod in (first, second):
+        gated_pod["spec"]["schedulingGates"] = [{"name": "example.com/test"}]
+    names = [namespace.create(gated_pod) for gated_pod in (first, second)]
     for name in names:
         kubectl(cluster, "patch", "pod", name, "--type=merge", "-p", '{"spec": {"schedulingGates": null}}')
         namespace.wait_running(names[0])

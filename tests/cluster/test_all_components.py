@@ -35,7 +35,7 @@ LEFT_OUT = {
     *("extended-resource", "gds"),  # they conflict with device-plugin and with simulated GPUs
     *("cgroup-mode", "without-nri"),  # they remove registry and nri-plugin
 }
-COMPONENTS = {one["name"] for one in yaml.safe_load((CHART / "files/components.yaml").read_text())} - LEFT_OUT
+COMPONENTS = {component["name"] for component in yaml.safe_load((CHART / "files/components.yaml").read_text())} - LEFT_OUT
 MPS_REPLICAS = """
 version: v1
 flags: {plugin: {deviceListStrategy: cdi-cri}}
@@ -117,7 +117,7 @@ def test_a_share_holds_its_limit_beside_every_other_kind_of_pod(installed: Clust
 
     wait_until(lambda: kubectl(cluster, "get", "pods,resourceclaims", "-o", "name") == "", "every claim is released")
     ours = cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}/pods")["items"]
-    assert {one["restartCount"] for pod in ours for one in pod["status"]["containerStatuses"]} == {0}
+    assert {status["restartCount"] for pod in ours for status in pod["status"]["containerStatuses"]} == {0}
     lines = assert_clean_logs(*(f"{NAMESPACE}/*/{service}" for service in SERVICES))
     del lines[f"{NAMESPACE}/*/monitor"]  # it logs only failures
     assert 0 not in lines.values()

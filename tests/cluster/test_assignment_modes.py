@@ -51,8 +51,8 @@ def test_pods_of_every_shape_run_through_nri_in_cgroup_mode(namespace: Namespace
         with running_shapes(namespace, registers=False) as names:
             shown = seen(namespace, names, registers=False)
 
-            assert {where: limits(one) for where, one in shown.items()} == LIMITS
-            assert {one["compatibility_mode"] for one in shown.values()} <= {101, 102}
+            assert {where: limits(view) for where, view in shown.items()} == LIMITS
+            assert {view["compatibility_mode"] for view in shown.values()} <= {101, 102}
             assert "comm" in namespace.inside(names["one request"], "ls", "/etc/vgpu-manager/.host_proc/1").split()
             assert set(modes(namespace, names).values()) == {"lazy"}
 
@@ -65,9 +65,9 @@ def test_container_of_two_claims_has_the_limits_of_both_and_registers_once(names
 
 def _check_two_claims(namespace: Namespace, *, script: str, lines: int) -> Object:
     """What is read in a container with shares of one GPU from two claims, and of another one from the second."""
-    one, two = claim_spec(_on("a", 3, "8Gi", "30")), claim_spec(_on("b", 3, "4Gi", "10"), _on("c", 5, "2Gi", "20"))
-    document = pod(namespace.template(one), Box(script=script))
-    document["spec"]["resourceClaims"].append({"name": "more", **namespace.template(two)})
+    first, second = claim_spec(_on("a", 3, "8Gi", "30")), claim_spec(_on("b", 3, "4Gi", "10"), _on("c", 5, "2Gi", "20"))
+    document = pod(namespace.template(first), Box(script=script))
+    document["spec"]["resourceClaims"].append({"name": "more", **namespace.template(second)})
     document["spec"]["containers"][0]["resources"]["claims"].append({"name": "more"})
 
     name = namespace.run(document)
@@ -115,7 +115,7 @@ def test_pods_keep_their_bytes_while_their_node_is_moved_to_eager_and_back(names
 
     vgpu.settle()
     late = namespace.run(pod(used))
-    # One whose container is made anew, by a runtime with NRI, stays what it was.
+    # A pod whose container is recreated by a runtime with NRI keeps its mode.
     os.kill(namespace.processes(eager[0])[0], signal.SIGKILL)
     namespace.wait_restarts(eager[0], 1)
     assert Counter(vgpu.modes().values()) == {"lazy": 3, "nri_disabled": 3}
@@ -136,8 +136,8 @@ def _limits_files(namespace: Namespace, names: list[str]) -> dict[str, bytes]:
     return found
 
 
-def test_second_pod_on_a_claim_that_was_prepared_for_another_is_refused_by_nri_or_when_it_registers(namespace: Namespace) -> None:
-    """kubelet has a claim prepared once: it does not ask again for the pods that come later."""
+def test_second_pod_on_a_claim_prepared_for_another_is_rejected_by_nri_or_at_registration(namespace: Namespace) -> None:
+    """kubelet prepares a claim once, and does not repeat the call for later pods."""
     vgpu = namespace.vgpu
     with vgpu.gated(NRISupport=False):
         used = namespace.claim(_ONE)
@@ -149,7 +149,7 @@ def test_second_pod_on_a_claim_that_was_prepared_for_another_is_refused_by_nri_o
         started = namespace.create(pod(used))
         wait_until(lambda: namespace.pod(started)["status"]["phase"] == "Failed", "the pod that NRI did not see has failed")
 
-        (whose,) = {one["pod_uid"] for one in namespace.seen(started, lines=1)}
+        (whose,) = {view["pod_uid"] for view in namespace.seen(started, lines=1)}
         assert whose == namespace.pod(first)["metadata"]["uid"]
         assert f"desc = the request specifies pod {whose}, but process " in namespace.story(started)[-1]
         assert list(namespace.slices_now(first).values()) == _OF_ONE

@@ -43,7 +43,7 @@ def vgpu(processes: VgpuCluster) -> VgpuCluster:
     return processes
 
 
-def test_consumers_of_a_claim_from_a_template_are_told_apart(namespace: Namespace) -> None:
+def test_consumers_of_a_claim_from_a_template_are_distinguished(namespace: Namespace) -> None:
     warm, watch = Box(name="warm", uses=("a",), script="true"), Box(name="watch", uses=("b",), script=_SLEEP)
     document = pod(namespace.template(_TWO), Box(name="train", uses=("a",), script=_SLEEP), init=(warm, watch))
     document["spec"]["initContainers"][1]["restartPolicy"] = "Always"
@@ -75,7 +75,7 @@ def test_pod_that_is_gone_or_has_ended_is_no_consumer(namespace: Namespace) -> N
 def test_consumers_of_extended_resources_are_those_of_the_status(namespace: Namespace) -> None:
     api = namespace.vgpu.cluster.api
     classes = yaml.safe_load_all((_BASE / "deviceclasses.yaml").read_text())
-    (share,) = [one["spec"] for one in classes if one["metadata"]["name"] == "vgpu-manager"]
+    (share,) = [device_class["spec"] for device_class in classes if device_class["metadata"]["name"] == "vgpu-manager"]
     api.create(_CLASSES, {"metadata": {"name": "named-vgpu"}, "spec": share | {"extendedResourceName": "example.com/vgpu"}})
     try:
         document = pod({}, Box(name="train", script=_SLEEP), Box(name="log", script=_SLEEP))
@@ -141,12 +141,12 @@ _ILLEGAL: dict[str, Object] = {
 }
 
 
-def test_the_stand_in_has_no_pod_that_a_real_api_server_refuses(cluster: Cluster) -> None:
+def test_stand_in_rejects_the_same_pods_as_a_real_api_server(cluster: Cluster) -> None:
     cases = _LEGAL | _ILLEGAL
     stored = {"namespace": "default", "uid": "0b9c2a3e-54f1-4c86-9b57-2f1d2b8f4c11"}
 
     real = [name for name, document in cases.items() if _is_refused(cluster, document)]
-    stand_in = [name for name, one in cases.items() if pod_rules.refusals({**one, "metadata": {**one["metadata"], **stored}})]
+    stand_in = [name for name, case in cases.items() if pod_rules.refusals({**case, "metadata": {**case["metadata"], **stored}})]
 
     assert real == list(_ILLEGAL)
     assert stand_in == list(_ILLEGAL)

@@ -104,11 +104,11 @@ def test_claim_stays_until_its_pod_is_deleted(cluster: Cluster, namespace: Names
     # The garbage collector deletes a claim whose owner does not exist, and then removes its own finalizer.
     owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "absent", "uid": "absent"}
     editor.patch(path, {"metadata": {"ownerReferences": [owner], "finalizers": [_FINALIZER, "foregroundDeletion"]}})
-    cluster.api.wait_for(path, lambda one: "deletionTimestamp" in one["metadata"])
+    cluster.api.wait_for(path, lambda claim: "deletionTimestamp" in claim["metadata"])
     editor.call("DELETE", path, {"propagationPolicy": "Orphan", "gracePeriodSeconds": 0})
-    deleted = cluster.api.wait_for(path, lambda one: one["metadata"]["finalizers"] == [_FINALIZER])
+    deleted = cluster.api.wait_for(path, lambda claim: claim["metadata"]["finalizers"] == [_FINALIZER])
 
-    assert [one["name"] for one in deleted["status"]["reservedFor"]] == [name]
+    assert [consumer["name"] for consumer in deleted["status"]["reservedFor"]] == [name]
     assert _DENIED in denial(editor, "PATCH", path, _REMOVAL)
     assert _DENIED in denial(users["namespace-admin"], "PATCH", path, _REMOVAL)
     assert denial(users["second-scheduler"], "PATCH", path, _REMOVAL) == ""

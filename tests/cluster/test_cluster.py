@@ -31,7 +31,7 @@ sys.stdin.read()
 _COMPONENTS = ("etcd", "kube-controller-manager", "kube-scheduler")  # test_vgpu_kills.py kills the others
 
 
-def test_node_is_ready_and_runs_the_release_asked_for(cluster: Cluster) -> None:
+def test_node_is_ready_and_runs_the_requested_release(cluster: Cluster) -> None:
     node = cluster.api.get(f"/api/v1/nodes/{cluster.node_name}")
 
     assert is_ready(node)
@@ -50,13 +50,13 @@ def test_tracebacks_of_init_and_restarted_containers_are_found_after_their_pod_i
     pod["spec"] |= {"restartPolicy": "Always", "initContainers": [init]}
     name = cluster.api.create(PODS, pod)["metadata"]["name"]
     cluster.api.wait_for(
-        f"{PODS}/{name}", lambda found: any(one["restartCount"] > 1 for one in found["status"].get("containerStatuses", ()))
+        f"{PODS}/{name}", lambda found: any(status["restartCount"] > 1 for status in found["status"].get("containerStatuses", ()))
     )
 
     cluster.api.delete(f"{PODS}/{name}", grace_s=0)
     wait_until(lambda: not list(cluster.root.glob(f"pod-logs/default_{name}_*/*/*.log")), "kubelet has removed the logs")
 
-    assert [(one.service, one.text) for one in watched.take_failures()][:3] == [
+    assert [(failure.service, failure.text) for failure in watched.take_failures()][:3] == [
         (f"default/{name}/init", f"{header}\nKeyError"),
         *[(f"default/{name}/main", f'{{"event": "{long}"}}\nValueError')] * 2,
     ]

@@ -43,7 +43,7 @@ def components(vgpu: VgpuCluster, tmp_path_factory: pytest.TempPathFactory, requ
     rollout.install(vgpu.cluster, deployment.overlay(tmp_path_factory.mktemp("components") / "overlay", components=names))
     kubectl(vgpu.cluster, "rollout", "status", "daemonset/vgpu-monitor", "-n", NAMESPACE, "--timeout=120s")
     if "without-nri" in names:
-        wait_until(lambda: all("worksWithoutNri" in one["attributes"] for one in _shares(vgpu)), "the slices are updated")
+        wait_until(lambda: all("worksWithoutNri" in device["attributes"] for device in _shares(vgpu)), "the slices are updated")
     else:
         vgpu.settle()
     yield
@@ -53,7 +53,7 @@ def components(vgpu: VgpuCluster, tmp_path_factory: pytest.TempPathFactory, requ
 
 
 def _shares(vgpu: VgpuCluster) -> list[Object]:
-    return [one for one in vgpu.devices() if one["name"].startswith("vgpu-")]
+    return [device for device in vgpu.devices() if device["name"].startswith("vgpu-")]
 
 
 @pytest.mark.parametrize("components", [_MONITOR], indirect=True)
@@ -88,7 +88,9 @@ def test_memory_beside_the_gpu_is_read_inside_the_container_where_the_user_wants
     namespace.inside(name, "sh", "-c", LEDGER.replace("INDEX", str(index)))
 
     def virtual_memory() -> list[int | None]:
-        parts = [part for one in usage(namespace.vgpu.cluster).containers if one.pod == name for part in one.parts]
+        parts = [
+            part for container in usage(namespace.vgpu.cluster).containers if container.pod == name for part in container.parts
+        ]
         return [part.virtual_memory_used_bytes for part in parts]
 
     wait_until(lambda: virtual_memory() == [1 << 20], "the monitor shows the memory beside the GPU")
@@ -103,7 +105,7 @@ def test_components_can_be_used_together(namespace: Namespace) -> None:
 
     names = [namespace.run(whole), namespace.run(pod(namespace.template(_SMALL), Box(script=f"read-limits && {SLEEP}")))]
 
-    devices = [one for one in namespace.inside(names[0], "ls", "/dev").split() if one.removeprefix("nvidia").isdigit()]
+    devices = [entry for entry in namespace.inside(names[0], "ls", "/dev").split() if entry.removeprefix("nvidia").isdigit()]
     assert len(devices) == 1
     assert list(namespace.slices_now(names[1]).values()) == _OF_SMALL
 
@@ -137,14 +139,14 @@ def test_installed_webhook_has_the_permissions_for_packing_and_the_node_prepares
 
     results = namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]
     # The mock GPUs have no NVLink or sysfs entry.
-    assert [one["request"] for one in results] == ["gpu/any" if has_preferences else "gpu"] * 2
+    assert [result["request"] for result in results] == ["gpu/any" if has_preferences else "gpu"] * 2
     assert list(namespace.slices_now(name).values()) == _OF_SMALL * 2
 
 
 @pytest.mark.parametrize("components", ["without-nri"], indirect=True)
 def test_pods_get_their_share_from_the_pod_without_nri_plugin(namespace: Namespace) -> None:
     (ours,) = namespace.vgpu.cluster.api.get(PODS)["items"]
-    assert [one["name"] for one in ours["spec"]["containers"]] == ["dra-plugin", "registry"]
+    assert [container["name"] for container in ours["spec"]["containers"]] == ["dra-plugin", "registry"]
 
     name = namespace.run(pod(namespace.template(_SMALL)))
 

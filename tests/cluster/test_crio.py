@@ -63,7 +63,7 @@ def test_selftest_passes(cluster: Cluster) -> None:
 
     assert cluster.wait_node_ready()["status"]["nodeInfo"]["containerRuntimeVersion"].startswith("cri-o://1.36.")
     assert (report["kind"], report["passed"]) == ("share", True)
-    passed = {one["name"] for one in report["checks"] if one["result"] == "pass"}
+    passed = {check["name"] for check in report["checks"] if check["result"] == "pass"}
     assert passed >= {"pod", "cuda", "above-limit", "monitor", "attach-limit", "cleanup"}
 
 
@@ -160,4 +160,4 @@ def _gpus_in(namespace: Namespace, name: str) -> list[str]:
 def _node_pods(cluster: Cluster) -> list[str]:
     selector = "app.kubernetes.io/name=vgpu-manager,app.kubernetes.io/component=node"
     pods = cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}/pods?labelSelector={selector}")["items"]
-    return [one["metadata"]["name"] for one in pods]
+    return [pod["metadata"]["name"] for pod in pods]

@@ -37,7 +37,7 @@ def _registered(namespace: Namespace) -> str:
 
 def _restarts(cluster: Cluster) -> dict[str, int]:
     (found,) = cluster.api.get(PODS)["items"]
-    return {one["name"]: one["restartCount"] for one in found["status"]["containerStatuses"]}
+    return {status["name"]: status["restartCount"] for status in found["status"]["containerStatuses"]}
 
 
 def _of_kernel(pid: int) -> dict[str, str]:
@@ -60,7 +60,7 @@ def test_container_that_is_killed_is_started_again_alone(namespace: Namespace, k
     vgpu = namespace.vgpu
     lasting = _registered(namespace)
     before = _restarts(vgpu.cluster)
-    daemon = next(one for one in vgpu.stack.daemons if one.name == killed)
+    daemon = next(daemon for daemon in vgpu.stack.daemons if daemon.name == killed)
 
     os.kill(daemon.pid, signal.SIGKILL)
 
@@ -74,7 +74,7 @@ def test_container_that_is_killed_is_started_again_alone(namespace: Namespace, k
 def test_service_that_is_killed_is_there_again_before_kubelet_notices(namespace: Namespace, killed: str) -> None:
     vgpu = namespace.vgpu
     before = _restarts(vgpu.cluster)
-    daemon = next(one for one in vgpu.stack.daemons if one.name == killed)
+    daemon = next(daemon for daemon in vgpu.stack.daemons if daemon.name == killed)
     first = daemon.kept_pid
 
     os.kill(first, signal.SIGKILL)
@@ -86,7 +86,7 @@ def test_service_that_is_killed_is_there_again_before_kubelet_notices(namespace:
 
 
 @pytest.mark.timeout(300)
-def test_update_that_cannot_start_disturbs_nobody_and_is_taken_back(namespace: Namespace) -> None:
+def test_update_that_cannot_start_disturbs_no_pod_and_is_rolled_back(namespace: Namespace) -> None:
     vgpu = namespace.vgpu
     cluster = vgpu.cluster
     lasting = _registered(namespace)
@@ -95,7 +95,7 @@ def test_update_that_cannot_start_disturbs_nobody_and_is_taken_back(namespace: N
     kubectl(cluster, "set", "image", "daemonset/vgpu-manager", "-n", rollout.NAMESPACE, "dra-plugin=vgpu-dra-plugin:no-such-tag")
     wait_until(lambda: "no-such-tag" in json.dumps(_waiting(cluster)), "the new pod cannot get its image")
     late = namespace.run(pod(namespace.template(_SMALL)))
-    assert serving["metadata"]["name"] in [one["metadata"]["name"] for one in cluster.api.get(PODS)["items"]]
+    assert serving["metadata"]["name"] in [pod["metadata"]["name"] for pod in cluster.api.get(PODS)["items"]]
 
     kubectl(cluster, "rollout", "undo", "daemonset/vgpu-manager", "-n", rollout.NAMESPACE)
     rollout.wait_rolled_out(cluster)
@@ -104,8 +104,8 @@ def test_update_that_cannot_start_disturbs_nobody_and_is_taken_back(namespace: N
 
 
 def _waiting(cluster: Cluster) -> list[Object]:
-    statuses = [one["status"].get("containerStatuses", []) for one in cluster.api.get(PODS)["items"]]
-    return [one for status in statuses for one in status if "waiting" in one["state"]]
+    statuses = [pod["status"].get("containerStatuses", []) for pod in cluster.api.get(PODS)["items"]]
+    return [container for status in statuses for container in status if "waiting" in container["state"]]
 
 
 @pytest.fixture
@@ -138,7 +138,7 @@ def test_update_replaces_the_pod_while_others_come_and_go(namespace: Namespace, 
 
     kubectl(vgpu.cluster, "rollout", "restart", "daemonset/vgpu-manager", "-n", rollout.NAMESPACE)
     used, during = namespace.template(_SMALL), list[str]()
-    while before["metadata"]["uid"] in [one["metadata"]["uid"] for one in vgpu.cluster.api.get(PODS)["items"]]:
+    while before["metadata"]["uid"] in [pod["metadata"]["uid"] for pod in vgpu.cluster.api.get(PODS)["items"]]:
         # One pod is starting at any time, however long the update takes.
         if len(during) < _MOST_SMALL and (not during or namespace.pod(during[-1])["status"]["phase"] != "Pending"):
             during.append(namespace.create(pod(used)))

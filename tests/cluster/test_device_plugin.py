@@ -1,4 +1,4 @@
-"""Pods that ask for `nvidia.com/gpu` on a real kubelet get GPUs from device-plugin, whatever dies meanwhile."""
+"""Pods that request `nvidia.com/gpu` on a real kubelet get GPUs from device-plugin, whatever dies meanwhile."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def run(devices: DeviceCluster, pod: Object, *, container: str = "main") -> str:
 
 
 @pytest.mark.parametrize("count", [1, 2])
-def test_a_pod_sees_the_gpus_that_it_asks_for_and_no_other(devices: DeviceCluster, count: int) -> None:
+def test_a_pod_sees_the_gpus_that_it_requests_and_no_other(devices: DeviceCluster, count: int) -> None:
     log = run(devices, gpu_pod("nvidia-smi -L", limits={GPU: count}))
 
     assert len(set(devices.gpus_in(log))) == count
@@ -62,7 +62,7 @@ def test_selftest_tests_the_resource_that_device_plugin_advertises(devices: Devi
     report = json.loads(kubectl_vgpu(devices.cluster, "selftest", "-o", "json"))
 
     assert (report["kind"], report["passed"]) == ("nvidia.com/gpu", True)
-    passed = [one["name"] for one in report["checks"] if one["result"] == "pass"]
+    passed = [check["name"] for check in report["checks"] if check["result"] == "pass"]
     assert passed == ["pod", "cuda", "device", "kernel", "utilization", "cleanup"]
 
 
@@ -79,13 +79,13 @@ def test_the_monitor_shows_a_pod_on_a_node_without_dra_plugin(devices: DeviceClu
     found = usage_with(cluster, name, processes=0)
 
     ((container,), (part,)) = found.containers, found.containers[0].parts
-    (gpu,) = [one for one in found.gpus if one.uuid == part.device]
+    (gpu,) = [gpu for gpu in found.gpus if gpu.uuid == part.device]
     assert (container.namespace, container.container, part.claim, part.memory_limit_bytes) == ("default", "main", "", None)
     assert (gpu.memory_given_bytes, gpu.compute_given_percent, gpu.faults) == (gpu.memory_bytes, 100, ())
     assert found.unknown == ()
 
 
-def test_an_error_takes_a_gpu_from_new_pods_until_it_is_well_again(devices: DeviceCluster) -> None:
+def test_gpu_with_an_error_gets_no_new_pods_until_it_is_healthy_again(devices: DeviceCluster) -> None:
     devices.node.inject_event(GPU2, XID, 79)
     devices.wait_allocatable(7)
 
@@ -150,7 +150,7 @@ def test_the_node_label_selects_a_named_configuration(devices: DeviceCluster, cl
 
         label("trainig")
 
-        wait_until(lambda: any("'trainig'" in one["message"] for one in cluster.api.get(events)["items"]), "the Event exists")
+        wait_until(lambda: any("'trainig'" in event["message"] for event in cluster.api.get(events)["items"]), "the Event exists")
         assert devices.allocatable() == 8
         label(None)
         devices.wait_allocatable(32)
@@ -170,7 +170,7 @@ def test_pods_get_a_gpu_each_while_plugin_and_kubelet_are_killed(
     api = devices.cluster.api
 
     def phases(wanted: int) -> Counter[str]:
-        found = Counter(one["status"]["phase"] for one in api.get(PODS)["items"])
+        found = Counter(pod["status"]["phase"] for pod in api.get(PODS)["items"])
         for _ in range(wanted - found.total() + found["Failed"]):
             api.create(PODS, gpu_pod("nvidia-smi -L; date +%s; sleep 2; date +%s", limits={GPU: 1}))
         return found
@@ -183,7 +183,7 @@ def test_pods_get_a_gpu_each_while_plugin_and_kubelet_are_killed(
     devices.cluster.restart("kubelet")
 
     wait_until(lambda: phases(12)["Succeeded"] >= 12, "twelve pods have finished", timeout_s=200)
-    uses = sorted(_use(devices, one) for one in api.get(PODS)["items"] if one["status"]["phase"] == "Succeeded")
+    uses = sorted(_use(devices, pod) for pod in api.get(PODS)["items"] if pod["status"]["phase"] == "Succeeded")
     assert len(uses) == 12
     assert [(before, after) for before, after in pairwise(uses) if _overlap(before, after)] == []
 

@@ -1,4 +1,4 @@
-"""Devices on a real cluster: the API server keeps every field of a slice, and the scheduler never gives away a GPU twice."""
+"""Devices on a real cluster: the API server keeps every field of a slice, and the scheduler never allocates a GPU twice."""
 
 from __future__ import annotations
 
@@ -199,7 +199,7 @@ def test_eight_gpus_are_nine_slices_that_the_api_server_took_unchanged(vgpu: Vgp
         [],
         *[[f"vgpu-{i}", f"gpu-{i}"] for i in range(8)],
     ]
-    # The slices may be those of the services before these, which have not looked at them yet.
+    # The slices may be those of the services before these, which have not read them yet.
     wait_until(lambda: asyncio.run(vgpu.stack.dra.metrics())["vgpu_dra_published_devices"] == 16, "the slices were looked at")
     assert asyncio.run(vgpu.stack.dra.metrics()).get('vgpu_dra_slice_failures_total{reason="dropped"}', 0) == 0
 
@@ -257,7 +257,7 @@ def test_a_share_keeps_running_and_its_gpu_stays_full_when_the_capacity_shrinks(
         publish(reserved_mib=0, memory_mib=81559, expected=["81559Mi"] * 3)
 
 
-def test_a_gpu_that_is_partitioned_is_given_away_by_its_mig_devices(namespace: Namespace) -> None:
+def test_partitioned_gpu_is_allocated_as_mig_devices(namespace: Namespace) -> None:
     vgpu = namespace.vgpu
     node = vgpu.stack.node
     generations = {s["spec"]["pool"]["generation"] for s in _slices(vgpu)}
@@ -281,7 +281,7 @@ def test_a_gpu_that_is_partitioned_is_given_away_by_its_mig_devices(namespace: N
 def test_a_whole_gpu_is_an_extended_resource_where_its_class_says_so(namespace: Namespace) -> None:
     api = namespace.vgpu.cluster.api
     classes = yaml.safe_load_all((_DEPLOY / "base/deviceclasses.yaml").read_text())
-    (whole,) = [one["spec"] for one in classes if one["metadata"]["name"] == "gpu-manager"]
+    (whole,) = [device_class["spec"] for device_class in classes if device_class["metadata"]["name"] == "gpu-manager"]
     named = yaml.safe_load((_DEPLOY / "components/extended-resource/deviceclass.yaml").read_text())["spec"]
     api.create(_CLASSES, {"metadata": {"name": "named-gpu"}, "spec": whole | named})
     try:

@@ -83,9 +83,13 @@ def test_drained_gpu_loses_its_pods_gets_no_new_ones_and_comes_back(namespace: N
     # The rules are the administrator's: they are in no slice, and there was nothing for us to say.
     assert vgpu.devices() == devices
     # Events about the pods of earlier tests can still be updated.
-    written, ours = [one["objectRef"] for one in vgpu.writes()[writes:]], (evicted, bystander, waiting)
-    written = [one for one in written if (one["resource"], one.get("subresource")) != ("resourceclaims", "status")]  # usage
-    assert [one for one in written if one["resource"] != "events" or one["name"].startswith(ours)] == []
+    written, ours = [event["objectRef"] for event in vgpu.writes()[writes:]], (evicted, bystander, waiting)
+    written = [
+        reference
+        for reference in written
+        if (reference["resource"], reference.get("subresource")) != ("resourceclaims", "status")
+    ]  # usage
+    assert [reference for reference in written if reference["resource"] != "events" or reference["name"].startswith(ours)] == []
 
 
 def test_cordoned_gpu_keeps_its_pods_and_gets_no_new_ones(namespace: Namespace, rules: Rules) -> None:
@@ -112,8 +116,8 @@ def _device(namespace: Namespace, name: str) -> str:
 
 
 def _pod_on(namespace: Namespace, device: str) -> Object:
-    """A pod that asks for a share of that device and no other."""
-    (found,) = [one for one in namespace.vgpu.devices() if one["name"] == device]
+    """A pod that requests a share of that device and no other."""
+    (found,) = [published for published in namespace.vgpu.devices() if published["name"] == device]
     asked = request("gpu", memory="4Gi", cores="10")
     uuid = found["attributes"]["uuid"]["string"]
     expression = f"device.attributes['manager.nvidia.com'].uuid == '{uuid}'"
@@ -123,7 +127,7 @@ def _pod_on(namespace: Namespace, device: str) -> Object:
 
 def _is_unschedulable(found: Object) -> bool:
     conditions = found["status"].get("conditions") or []
-    return any(one["type"] == "PodScheduled" and one.get("reason") == "Unschedulable" for one in conditions)
+    return any(condition["type"] == "PodScheduled" and condition.get("reason") == "Unschedulable" for condition in conditions)
 
 
 def test_documented_command_drains_a_node_with_the_webhook(namespace: Namespace) -> None:

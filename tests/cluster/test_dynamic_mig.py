@@ -52,7 +52,9 @@ def _seen(namespace: Namespace, name: str) -> list[tuple[str, str]]:
 def test_only_gpu_setup_and_mps_are_privileged(vgpu: VgpuCluster) -> None:
     pods = vgpu.cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}/pods")["items"]
 
-    containers = {one["name"]: one.get("securityContext", {}) for found in pods for one in found["spec"]["containers"]}
+    containers = {
+        container["name"]: container.get("securityContext", {}) for found in pods for container in found["spec"]["containers"]
+    }
 
     assert {"dra-plugin", "monitor"} <= containers.keys()
     assert {name for name, context in containers.items() if context.get("privileged")} == {"gpu-setup", "mps"}
@@ -61,14 +63,16 @@ def test_only_gpu_setup_and_mps_are_privileged(vgpu: VgpuCluster) -> None:
 def test_each_pod_gets_the_smallest_instance_for_its_memory_until_it_is_deleted(vgpu: VgpuCluster, namespace: Namespace) -> None:
     driver, published = MigDriver(vgpu.stack.node), vgpu.devices()
 
-    pods = [namespace.run(pod(namespace.template(_memory(one)), Box(script=SLEEP))) for one in ("4Gi", "19968Mi", "20Gi")]
+    pods = [namespace.run(pod(namespace.template(_memory(size)), Box(script=SLEEP))) for size in ("4Gi", "19968Mi", "20Gi")]
 
     seen = [device for name in pods for device in _seen(namespace, name)]
     assert [profile for profile, _ in seen] == ["1g.5gb", "3g.20gb", "7g.40gb"]
-    assert {uuid for _, uuid in seen} == {one.uuid for one in driver.instances()}
+    assert {uuid for _, uuid in seen} == {instance.uuid for instance in driver.instances()}
     assert vgpu.devices() == published
     namespace.delete(pods[0])
-    wait_until(lambda: {one.uuid for one in driver.instances()} == {seen[1][1], seen[2][1]}, "only its instance is destroyed")
+    wait_until(
+        lambda: {instance.uuid for instance in driver.instances()} == {seen[1][1], seen[2][1]}, "only its instance is destroyed"
+    )
     namespace.clear()
     assert (driver.instances(), vgpu.devices()) == ([], published)
 
@@ -95,7 +99,7 @@ def test_instance_outlives_gpu_setups_pod_and_returns_after_a_reset(vgpu: VgpuCl
     assert driver.instances() == [before]
     driver.reset(before.gpu)
 
-    wait_until(lambda: any(one.uuid for one in driver.instances()), "the instance is created again")
+    wait_until(lambda: any(instance.uuid for instance in driver.instances()), "the instance is created again")
     (after,) = driver.instances()
     assert (after.gpu, after.profile_id, after.start) == (before.gpu, before.profile_id, before.start)
     assert after.uuid != before.uuid

@@ -1,4 +1,4 @@
-"""A real API server accepts our Events, and a user finds them by describing the object that was refused."""
+"""A real API server accepts our Events, and a user finds them by describing the object that was rejected."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from vgpu_simulator.cluster.api import Object
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
 
 
-def test_refused_container_is_an_event_of_its_pod(namespace: Namespace) -> None:
+def test_container_rejection_is_reported_as_a_pod_event(namespace: Namespace) -> None:
     used = namespace.claim(claim_spec(request("gpu", memory="1Gi", cores="10")))
     first = namespace.run(pod(used))
 

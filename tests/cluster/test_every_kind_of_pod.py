@@ -82,13 +82,16 @@ def everyone(vgpu: VgpuCluster, tmp_path_factory: pytest.TempPathFactory) -> Ite
         offer_as_resource(vgpu.cluster, "7")
         DeviceCluster(cluster=vgpu.cluster, node=node).wait_allocatable(1)
         node.partition_gpu(_GPU6, (9, 0), (19, 4))
-        wait_until(lambda: "gpu-6-mig-19-4-1" in [one["name"] for one in vgpu.devices()], "the MIG devices are published")
+        wait_until(lambda: "gpu-6-mig-19-4-1" in [device["name"] for device in vgpu.devices()], "the MIG devices are published")
         with opened(vgpu) as namespace:
             _create(namespace, _holding(namespace))
             namespace.wait_running(*(name for pods in _HELD for name in pods.split()))
             _create(namespace, _others(namespace))
             wait_until(lambda: namespace.pod("ended")["status"]["phase"] == "Succeeded", "a pod has ended")
-            wait_until(lambda: not any(one[0].startswith("ended-") for one in _allocated(namespace)), "its claim is deallocated")
+            wait_until(
+                lambda: not any(allocation[0].startswith("ended-") for allocation in _allocated(namespace)),
+                "its claim is deallocated",
+            )
             _use_memory(namespace)
             yield namespace
 
@@ -98,14 +101,14 @@ def test_top_agrees_with_the_api_server_the_claims_tree_and_the_driver(everyone:
 
     held: defaultdict[str, dict[int, tuple[int, int, int]]] = defaultdict(dict)
     for gpu in gpus:
-        for one in gpu["holders"]:
-            amounts = one["memory_bytes"] >> 20, one["cores_percent"], one["memory_used_bytes"] >> 20
-            held[" ".join(sorted(one["pods"]))][gpu["number"]] = amounts
+        for holder in gpu["holders"]:
+            amounts = holder["memory_bytes"] >> 20, holder["cores_percent"], holder["memory_used_bytes"] >> 20
+            held[" ".join(sorted(holder["pods"]))][gpu["number"]] = amounts
     assert held == _HELD
     used = [sum(gpu.get(number, (0, 0, 0))[2] for gpu in _HELD.values()) for number in range(8)]
     assert [gpu["memory_used_bytes"] >> 20 for gpu in gpus] == used
-    holders = [one for gpu in gpus for one in gpu["holders"] if one["device"].startswith("vgpu-")]
-    shares = [(one["claim"], one["device"], one["memory_bytes"], one["cores_percent"]) for one in holders]
+    holders = [holder for gpu in gpus for holder in gpu["holders"] if holder["device"].startswith("vgpu-")]
+    shares = [(holder["claim"], holder["device"], holder["memory_bytes"], holder["cores_percent"]) for holder in holders]
     assert _summed(_allocated(everyone)) == _summed(shares)
     assert _summed(_recorded(everyone)) == _summed(shares)
 
@@ -214,13 +217,16 @@ def _use_memory(namespace: Namespace) -> None:
 
     def compute(state: dict[str, Any]) -> None:
         for number, found in processes.items():
-            state["gpus"][number] |= {"processes": found, "used_mib": sum(one["used_mib"] for one in found)}
+            state["gpus"][number] |= {"processes": found, "used_mib": sum(process["used_mib"] for process in found)}
 
     namespace.vgpu.stack.node.update_nvml(compute)
     count = sum(map(len, processes.values()))
 
     def are_known() -> bool:
-        return sum(part.processes or 0 for one in usage(namespace.vgpu.cluster).containers for part in one.parts) == count
+        return (
+            sum(part.processes or 0 for container in usage(namespace.vgpu.cluster).containers for part in container.parts)
+            == count
+        )
 
     wait_until(are_known, f"the monitor knows {count} processes")
 

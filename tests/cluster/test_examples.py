@@ -1,4 +1,4 @@
-"""Each manifest of examples, applied unchanged, gives a running pod with the limits that it asks for."""
+"""Each manifest of examples, applied unchanged, gives a running pod with the limits that it requests."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_every_example_is_tried() -> None:
 
 
 @pytest.mark.parametrize("file", _GIVEN)
-def test_pods_of_an_example_run_with_the_slices_that_it_asks_for(namespace: Namespace, file: str) -> None:
+def test_pods_of_an_example_run_with_the_slices_that_it_requests(namespace: Namespace, file: str) -> None:
     namespace.apply(_EXAMPLES / file)
 
     namespace.wait_running(*_GIVEN[file])
@@ -61,7 +61,7 @@ def test_pods_of_an_example_run_with_the_slices_that_it_asks_for(namespace: Name
 
 
 @pytest.mark.parametrize("file", _WHOLE)
-def test_pods_of_an_example_are_given_the_one_device_that_it_asks_for(namespace: Namespace, file: str) -> None:
+def test_pods_of_an_example_get_the_one_device_that_it_requests(namespace: Namespace, file: str) -> None:
     vgpu = namespace.vgpu
     name, attributes = _WHOLE[file]
     vgpu.stack.node.partition_gpu(_GPU7, (19, 0))
@@ -72,7 +72,7 @@ def test_pods_of_an_example_are_given_the_one_device_that_it_asks_for(namespace:
 
         wait_until(lambda: _is_scheduled(namespace, name), f"{name} has a node")
         (result,) = namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]
-        (device,) = [one for one in vgpu.devices() if one["name"] == result["device"]]
+        (device,) = [device for device in vgpu.devices() if device["name"] == result["device"]]
         assert device["attributes"].items() >= attributes.items()
     finally:
         namespace.delete(name)

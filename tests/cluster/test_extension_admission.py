@@ -122,7 +122,7 @@ def test_the_controller_manager_creates_an_extension_from_a_template_and_the_bud
     companion, spec = _pod(), _spec(extension_config(), memory="6Gi")
     companion["spec"]["resourceClaims"] = [{"name": "more", "resourceClaimTemplateName": "more"}]
 
-    assert [_create(cluster, one, dry_run="none") for one in (_template(spec), companion)] == ["", ""]
+    assert [_create(cluster, document, dry_run="none") for document in (_template(spec), companion)] == ["", ""]
 
     cluster.api.wait_for(f"{_CORE}/pods/more", lambda pod: "resourceClaimStatuses" in pod["status"])
     assert "budget" in _create(cluster, _claim(spec))

@@ -89,15 +89,15 @@ def namespace(operator: GpuOperator, cluster: Cluster) -> Iterator[Namespace]:
 
 def _clients(cluster: Cluster) -> list[Object]:
     pods = cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}/pods")["items"]
-    return [one for one in pods if CLIENT_LABEL in one["spec"].get("nodeSelector", {})]
+    return [pod for pod in pods if CLIENT_LABEL in pod["spec"].get("nodeSelector", {})]
 
 
 def _containers(cluster: Cluster) -> set[str]:
-    return {status["containerID"] for one in _clients(cluster) for status in one["status"]["containerStatuses"]}
+    return {status["containerID"] for pod in _clients(cluster) for status in pod["status"]["containerStatuses"]}
 
 
 def _wait_ready(cluster: Cluster) -> None:
-    wait_until(lambda: [is_ready(one) for one in _clients(cluster)] == [True] * 4, "our four pods are Ready", timeout_s=120)
+    wait_until(lambda: [is_ready(pod) for pod in _clients(cluster)] == [True] * 4, "our four pods are Ready", timeout_s=120)
 
 
 def _share(namespace: Namespace, *, grace_s: int = 1, **labels: str) -> Object:
@@ -124,13 +124,15 @@ def _mps_client_log(operator: GpuOperator) -> str:
 
 def _were_signalled(cluster: Cluster, containers: set[str], *, since_bytes: int) -> bool:
     lines = [line for line in cluster.containerd.log_since(since_bytes).splitlines() if "with signal terminated" in line]
-    return all(any(one.removeprefix("containerd://") in line for line in lines) for one in containers)
+    return all(any(container_id.removeprefix("containerd://") in line for line in lines) for container_id in containers)
 
 
 def _running(cluster: Cluster, containers: set[str]) -> int:
     """Counted in the kernel: kubelet does not update the status of a pod while it stops it."""
     cgroup = cluster.machine.settings.cgroup
-    return sum(bool(cgroups.container_processes(cgroup, one.removeprefix("containerd://"))) for one in containers)
+    return sum(
+        bool(cgroups.container_processes(cgroup, container_id.removeprefix("containerd://"))) for container_id in containers
+    )
 
 
 def _selftest_results(cluster: Cluster) -> set[str]:
@@ -154,7 +156,7 @@ def test_no_container_restarts_with_the_driver_container(operator: GpuOperator, 
     before, containers = _run_share(namespace), _containers(cluster)
 
     operator.stop_driver()
-    wait_until(lambda: all(one.get("taints") for one in namespace.vgpu.devices()), "dra-plugin misses the driver")
+    wait_until(lambda: all(device.get("taints") for device in namespace.vgpu.devices()), "dra-plugin misses the driver")
     _wait_replicas(operator, 0)
     operator.start_driver("first")
     operator.install_toolkit()
@@ -202,7 +204,7 @@ def test_tenants_leave_first_for_an_upgrade_and_the_new_driver_serves_without_th
         kubectl(cluster, "apply", "-k", str(_overlay(tmp_path / "overlay", "without-nvidia-runtime")))
         kubectl(cluster, "delete", "runtimeclass/nvidia")
     wait_until(
-        lambda: [one["status"]["phase"] for one in _clients(cluster)] == ["Running"] * 4, "our pods start without a driver"
+        lambda: [pod["status"]["phase"] for pod in _clients(cluster)] == ["Running"] * 4, "our pods start without a driver"
     )
     _wait_replicas(operator, 0)
     operator.node.unload_driver()

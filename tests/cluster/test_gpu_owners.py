@@ -14,7 +14,7 @@ from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, on
 
 
 def _claiming(namespace: Namespace) -> Object:
-    """A pod that asks for a share of the last GPU by a claim."""
+    """A pod that requests a share of the last GPU by a claim."""
     asked = only(request("gpu", memory="1Gi", cores="10"), "minor == 7")
     return pod(namespace.template(claim_spec(asked)), Box(script=SLEEP))
 

@@ -12,13 +12,13 @@ from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 _XID = 8
 _GPU = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002"
 _DEVICES = {"vgpu-2", "gpu-2"}
-# Three clean looks, and kubelet's own pace: it writes a pod's status every ten seconds at the latest.
+# Three clean polls, and kubelet's own pace: it writes a pod's status every ten seconds at the latest.
 _RECOVERY_S = 60.0
 
 
 @pytest.fixture(scope="module")
 def vgpu(processes: VgpuCluster) -> VgpuCluster:
-    """The services, of which dra-plugin looks at the GPUs every second."""
+    """The services, of which dra-plugin polls the GPUs every second."""
     dra = processes.stack.dra
     dra.environment["VGPU_GPU_POLL"] = "1"
     dra.stop()
@@ -38,16 +38,16 @@ def _on_the_gpu(namespace: Namespace) -> Object:
 def _health(namespace: Namespace, name: str) -> str:
     """What kubelet says in the pod's status of the one device of its container."""
     (status,) = namespace.pod(name)["status"]["containerStatuses"]
-    health = [one["health"] for claim in status.get("allocatedResourcesStatus", []) for one in claim["resources"]]
+    health = [resource["health"] for claim in status.get("allocatedResourcesStatus", []) for resource in claim["resources"]]
     return health[0] if len(health) == 1 else str(health)
 
 
 def _tainted(vgpu: VgpuCluster) -> set[str]:
-    """The devices with a taint that keeps claims away."""
+    """The devices with a taint that blocks claims."""
     return {d["name"] for d in vgpu.devices() if any(t["effect"] == "NoSchedule" for t in d.get("taints", []))}
 
 
-def test_an_ill_gpu_is_avoided_shown_and_comes_back(namespace: Namespace) -> None:
+def test_unhealthy_gpu_is_avoided_and_reported_until_it_recovers(namespace: Namespace) -> None:
     vgpu, node = namespace.vgpu, namespace.vgpu.stack.node
     user = namespace.run(_on_the_gpu(namespace))
     wait_until(lambda: _health(namespace, user) == "Healthy", "kubelet shows the device as healthy", timeout_s=_RECOVERY_S)

@@ -395,7 +395,9 @@ def _passed(report: str) -> set[str]:
 def _wait_active(workloads: Namespace, types: set[str]) -> None:
     """The types of the published devices prove which revision is active."""
     vgpu, pods = workloads.vgpu, f"{PODS}?labelSelector=app.kubernetes.io/component=node"
-    wait_until(lambda: {one["attributes"]["type"]["string"] for one in vgpu.devices()} == types, f"the node publishes {types}")
+    wait_until(
+        lambda: {device["attributes"]["type"]["string"] for device in vgpu.devices()} == types, f"the node publishes {types}"
+    )
     wait_until(lambda: len(vgpu.cluster.api.get(pods)["items"]) == 1, "the previous pod is gone")
     vgpu.settle()
 

@@ -124,7 +124,7 @@ def test_a_member_resizes_a_pod_whose_security_context_comes_from_admission(
     subprocess.run(command, env=os.environ | environment, check=True)
 
     assert set(project.slices_now(name).values()) == {Slice(memory_bytes=6 * GIB, cores_percent=30)}
-    assert [one["spec"]["containers"][0]["securityContext"]["runAsUser"] for one in project.pods().values()] == [FIRST_UID] * 2
+    assert [pod["spec"]["containers"][0]["securityContext"]["runAsUser"] for pod in project.pods().values()] == [FIRST_UID] * 2
 
 
 @pytest.mark.usefixtures("project")

@@ -166,7 +166,9 @@ def _apply(cluster: Cluster, manifest: Path, *values: str) -> tuple[str, str]:
 
 
 def _outcome(job: Object) -> str:
-    return "".join(one["type"] for one in job["status"].get("conditions", ()) if one["type"] in ("Complete", "Failed"))
+    return "".join(
+        condition["type"] for condition in job["status"].get("conditions", ()) if condition["type"] in ("Complete", "Failed")
+    )
 
 
 def _enforce_like_aks(cluster: Cluster) -> int:
@@ -183,7 +185,7 @@ def _enforce_like_aks(cluster: Cluster) -> int:
                 continue
             for webhook in configuration["webhooks"]:
                 expressions = webhook["namespaceSelector"].setdefault("matchExpressions", [])
-                expressions += [one for one in exclusions if one not in expressions]
+                expressions += [exclusion for exclusion in exclusions if exclusion not in expressions]
             cluster.api.call("PUT", f"{collection}/{metadata['name']}?fieldManager=admissionsenforcer", configuration)
             edited += 1
     return edited
@@ -196,16 +198,16 @@ def _wait_served(cluster: Cluster, port: int, certificate: bytes, *, trusted: li
 
     def served() -> list[tuple[int, bytes]]:
         found = []
-        for one in cluster.api.get(slices)["items"]:
-            for endpoint in (endpoint for endpoint in one["endpoints"] or () if endpoint["conditions"]["ready"]):
-                number = one["ports"][0]["port"]
+        for endpoint_slice in cluster.api.get(slices)["items"]:
+            for endpoint in (endpoint for endpoint in endpoint_slice["endpoints"] or () if endpoint["conditions"]["ready"]):
+                number = endpoint_slice["ports"][0]["port"]
                 command = [*cluster.command_prefix, sys.executable, "-c", fetch, endpoint["addresses"][0], str(number)]
                 found.append((number, subprocess.run(command, capture_output=True, check=False).stdout))
         return found
 
     wait_until(lambda: served() == [(port, certificate)], f"the certificate is served on port {port}", timeout_s=120)
     wait_until(lambda: validates_claims(cluster, "probe"), "the webhook answers the API server")
-    (bundle,) = {base64.b64decode(one["caBundle"]) for one in releases.written_by_webhook(cluster)["clients"].values()}
+    (bundle,) = {base64.b64decode(client["caBundle"]) for client in releases.written_by_webhook(cluster)["clients"].values()}
     assert bundle == b"".join(reversed(trusted))
 
 

@@ -114,7 +114,7 @@ def _run_devices(workloads: Namespace) -> str:
     requests.append(only({"name": "mig", "exactly": {"deviceClassName": "mig-manager"}}, "profile == '1g.10gb'"))
     entries = [config(time_slicing("Long"), "sliced"), config(mps(), "served")]
     used = workloads.template({"devices": {"requests": requests, "config": entries}})
-    name = workloads.run(pod(used, *(Box(name=one["name"], uses=(one["name"],), script=SLEEP) for one in requests)))
+    name = workloads.run(pod(used, *(Box(name=request["name"], uses=(request["name"],), script=SLEEP) for request in requests)))
     assert _changes(workloads) == (1, ["Long"], 1)
     return name
 
@@ -133,7 +133,7 @@ def _changes(workloads: Namespace) -> tuple[int, list[str], int]:
 def _set_up(workloads: Namespace, name: str) -> Object:
     """What must not change for the pod of `_run_devices`."""
     return {
-        "containers": [(one["containerID"], one["state"]) for one in workloads.pod(name)["status"]["containerStatuses"]],
+        "containers": [(status["containerID"], status["state"]) for status in workloads.pod(name)["status"]["containerStatuses"]],
         "changes": _changes(workloads),
         "instances": MigDriver(workloads.vgpu.stack.node).instances(),
         "daemon": workloads.inside(name, "sh", "-c", "ls -i $CUDA_MPS_PIPE_DIRECTORY/control", container="served"),
@@ -146,8 +146,8 @@ def _wait_active(workloads: Namespace, version: str) -> None:
 
     def running() -> list[tuple[str, str]]:
         found = workloads.vgpu.cluster.api.get(pods.replace(" ", "+"))["items"]
-        found = [one for one in found if one["metadata"]["ownerReferences"][0]["kind"] != "Job"]
-        return [(one["spec"]["containers"][0]["image"].split(":")[-1], one["metadata"]["labels"]["team"]) for one in found]
+        found = [pod for pod in found if pod["metadata"]["ownerReferences"][0]["kind"] != "Job"]
+        return [(pod["spec"]["containers"][0]["image"].split(":")[-1], pod["metadata"]["labels"]["team"]) for pod in found]
 
     wait_until(lambda: running() == [(version, "gpu")] * 4, f"only the pods of {version} are left", timeout_s=120)
     workloads.vgpu.settle()

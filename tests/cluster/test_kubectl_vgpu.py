@@ -1,4 +1,4 @@
-"""`kubectl vgpu` on a real cluster: each question has its answer in one command, and nobody sees more than they may."""
+"""`kubectl vgpu` on a real cluster: one command answers each question, and users see only what they are permitted to."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _TEAM = "team"
 
 
 def _asking(namespace: Namespace, **asked: Any) -> str:
-    """The name of a new pod that asks for a share."""
+    """The name of a new pod that requests a share."""
     spec = claim_spec(request("gpu", **{"cores": "30", **asked}))
     return namespace.create(pod(namespace.template(spec), Box(script=SLEEP)))
 
@@ -39,7 +39,9 @@ def test_each_question_has_its_answer_in_one_command(namespace: Namespace, tmp_p
     gpus = json.loads(kubectl_vgpu(cluster, "top", "-o", "json"))["gpus"]
     (mine,) = [gpu for gpu in gpus if gpu["holders"]]
     assert (len(gpus), mine["memory_bytes"] >> 20) == (8, 81559)
-    assert [(one["pods"], one["memory_bytes"] >> 20, one["cores_percent"]) for one in mine["holders"]] == [([user], 8192, 30)]
+    assert [(holder["pods"], holder["memory_bytes"] >> 20, holder["cores_percent"]) for holder in mine["holders"]] == [
+        ([user], 8192, 30)
+    ]
     assert f"{mine['node']} {mine['number']} default/{user}" in kubectl_vgpu(cluster, "who", f"{mine['node']}/{mine['number']}")
     assert "largest has 79.6 GiB" in kubectl_vgpu(cluster, "why", too_large)
     assert "at most 7" in kubectl_vgpu(cluster, "why", too_many)
@@ -47,7 +49,7 @@ def test_each_question_has_its_answer_in_one_command(namespace: Namespace, tmp_p
     wait_for_doctor(cluster, "all vgpu-manager services are ready", is_good=True)
     assert "dra-plugin/metrics.txt" in kubectl_vgpu(cluster, "bundle", f"--file={tmp_path}/case.tar.gz")
     with tarfile.open(tmp_path / "case.tar.gz") as archive:
-        texts = [file.read() for one in archive.getmembers() if (file := archive.extractfile(one))]
+        texts = [file.read() for member in archive.getmembers() if (file := archive.extractfile(member))]
     assert [text for text in texts if b"VGPU_GRANT_" in text or b"last-applied" in text] == []
 
 

@@ -20,7 +20,7 @@ _RECOVERY_S = 180.0  # the scheduler tries a pod again when the slices change
 
 def _is_ready(vgpu: VgpuCluster) -> bool:
     (found,) = vgpu.cluster.api.get(PODS)["items"]
-    return all(one["ready"] for one in found["status"]["containerStatuses"])
+    return all(status["ready"] for status in found["status"]["containerStatuses"])
 
 
 def _kept_away(vgpu: VgpuCluster) -> set[str]:
@@ -35,7 +35,7 @@ def _set_library_image(vgpu: VgpuCluster, image: str, *, pull_policy: str) -> No
 
 
 @pytest.mark.timeout(480)
-def test_a_node_without_the_library_gives_away_whole_gpus_only_until_it_is_installed(namespace: Namespace) -> None:
+def test_node_without_the_library_allocates_only_whole_gpus_until_it_is_installed(namespace: Namespace) -> None:
     vgpu = namespace.vgpu
     user = namespace.run(pod(namespace.template(_ASKED)))
     (shared,) = namespace.claim_of(user)["status"]["allocation"]["devices"]["results"]

@@ -33,8 +33,8 @@ class _Nodes:
     def add(self, name: str, gpu: Gpu, pool: str) -> None:
         status = {"allocatable": {"pods": "110"}, "capacity": {"pods": "110"}}
         node = self._create("/api/v1/nodes", {"metadata": {"name": name, "labels": {"mig-test": name}}, "status": status})
-        for one in published(name, gpu, rules=pool_rules(pool), uid=node["metadata"]["uid"]):
-            self._create(f"{_DRA}/resourceslices", one)
+        for resource_slice in published(name, gpu, rules=pool_rules(pool), uid=node["metadata"]["uid"]):
+            self._create(f"{_DRA}/resourceslices", resource_slice)
 
     def submit(self, pod: str, node: str, *requests: Object) -> None:
         claim = claim_for(*requests, constraints=[{"matchAttribute": "manager.nvidia.com/parentUUID"}], name=pod)
@@ -55,7 +55,7 @@ class _Nodes:
 
         self._api.wait_for(f"{_PODS}/{pod}", is_scheduled, timeout_s=_TIMEOUT_S)
         results = self._api.get(f"{_CLAIMS}/{pod}")["status"]["allocation"]["devices"]["results"]
-        return [tuple(map(int, one["device"].split("-")[3:])) for one in results]
+        return [tuple(map(int, result["device"].split("-")[3:])) for result in results]
 
     def is_rejected(self, pod: str) -> bool:
         def is_decided(found: Object) -> bool:
@@ -70,7 +70,9 @@ class _Nodes:
 
 
 def _rejection(pod: Object) -> str:
-    return "".join(one.get("message", "") for one in pod["status"].get("conditions", ()) if one["type"] == "PodScheduled")
+    return "".join(
+        condition.get("message", "") for condition in pod["status"].get("conditions", ()) if condition["type"] == "PodScheduled"
+    )
 
 
 def _profile(name: str, count: int = 1) -> Object:
@@ -88,7 +90,9 @@ def nodes(cluster: Cluster) -> Iterator[_Nodes]:
 @pytest.mark.parametrize("board", ["a100x4", "a100-80gbx1", "h100x8"])
 def test_each_default_layout_fits_on_one_gpu_and_leaves_no_room_for_another_of_its_instances(nodes: _Nodes, board: str) -> None:
     ids = PROFILE_IDS[board]
-    layouts: Mapping[str, Mapping[str, int]] = {f"{board}-{name}".replace(".", "-"): one for name, one in LAYOUTS[board].items()}
+    layouts: Mapping[str, Mapping[str, int]] = {
+        f"{board}-{name}".replace(".", "-"): layout for name, layout in LAYOUTS[board].items()
+    }
     for name in layouts:
         profiles = f"migProfiles: [{', '.join(ids)}]" if name.endswith("-me") else ""
         nodes.add(name, dynamic_gpu(0, board), f"mig: instances\n{profiles}")
@@ -97,7 +101,7 @@ def test_each_default_layout_fits_on_one_gpu_and_leaves_no_room_for_another_of_i
 
     for name, layout in layouts.items():
         devices = nodes.allocated(name)
-        slices = [one for _, start, size in devices for one in range(start, start + size)]
+        slices = [memory_slice for _, start, size in devices for memory_slice in range(start, start + size)]
         assert [device[0] for device in devices] == [ids[profile] for profile, count in layout.items() for _ in range(count)]
         assert len(slices) == len(set(slices)), (name, devices)
         nodes.submit(f"{name}-more", name, _profile(next(iter(layout))))

@@ -41,7 +41,7 @@ def webhook(running_cluster):
     """It fails closed. Otherwise a timeout on a busy machine would leave a pod unsteered, and so without a hint."""
     with packing_webhook(running_cluster, "--webhook-namespace=kube-public", "--node-hints=true") as process:
         entries = running_cluster.api.get(_CONFIGURATION)["webhooks"]
-        strict = [{**one, "failurePolicy": "Fail", "timeoutSeconds": 30} for one in entries]
+        strict = [{**entry, "failurePolicy": "Fail", "timeoutSeconds": 30} for entry in entries]
         running_cluster.api.patch(_CONFIGURATION, {"webhooks": strict})
         yield process
 
@@ -106,8 +106,8 @@ def test_wrong_hints_misplace_no_pod_and_none_stays_on_an_unschedulable_pod(site
 
     def outcomes():
         pods = [site.api.get(path) for path in paths]
-        failed = (one for one in pods if "nodeName" not in one["spec"] and one["status"].get("conditions") and not _hint(one))
-        return Counter([*(node_of(one) for one in pods if "nodeName" in one["spec"]), *("no hint" for _ in failed)])
+        failed = (pod for pod in pods if "nodeName" not in pod["spec"] and pod["status"].get("conditions") and not _hint(pod))
+        return Counter([*(node_of(pod) for pod in pods if "nodeName" in pod["spec"]), *("no hint" for _ in failed)])
 
     wait_until(lambda: outcomes().total() == 2, "the scheduler has decided on both pods", timeout_s=TIMEOUT_S)
     assert outcomes() == {"b": 1, "no hint": 1}

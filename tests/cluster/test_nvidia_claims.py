@@ -48,10 +48,10 @@ def _of(device_class: str, selector: str = "", **fields: object) -> Object:
 def _spec(*, config: tuple[Object, ...] = (), constraints: tuple[Object, ...] = (), **requests: Object | list[Object]) -> Object:
     """A claim's spec with these requests. A list has alternatives."""
     listed = [
-        {"name": name, "firstAvailable": [{"name": f"option-{n}", **one} for n, one in enumerate(some)]}
-        if isinstance(some, list)
-        else {"name": name, "exactly": some}
-        for name, some in requests.items()
+        {"name": name, "firstAvailable": [{"name": f"option-{n}", **option} for n, option in enumerate(options)]}
+        if isinstance(options, list)
+        else {"name": name, "exactly": options}
+        for name, options in requests.items()
     ]
     return {"devices": {"requests": listed, "config": list(config), "constraints": list(constraints)}}
 
@@ -67,7 +67,9 @@ def _time_slice(name: str, interval: str) -> Object:
 
 def _start(namespace: Namespace, used: dict[str, str], **containers: str) -> str:
     """Creates a pod whose containers use these requests. An empty name stands for the whole claim."""
-    boxes = [Box(name=name, uses=(one,) if one else (), script=SLEEP) for name, one in (containers or {"main": ""}).items()]
+    boxes = [
+        Box(name=name, uses=(request,) if request else (), script=SLEEP) for name, request in (containers or {"main": ""}).items()
+    ]
     return namespace.create(pod(used, *boxes))
 
 
@@ -118,7 +120,7 @@ def test_pods_and_containers_get_or_share_whole_gpus(namespace: Namespace) -> No
     sharing = [_start(namespace, claim) for _ in range(2)]
     namespace.wait_running(*separate, pair, *sharing)
 
-    assert sorted(_gpus(namespace, one) for one in (*separate, pair, sharing[0])) == [[0], [1], [2], [3]]
+    assert sorted(_gpus(namespace, pod_name) for pod_name in (*separate, pair, sharing[0])) == [[0], [1], [2], [3]]
     assert _gpus(namespace, pair, "second") == _gpus(namespace, pair)
     assert _gpus(namespace, sharing[1]) == _gpus(namespace, sharing[0])
 
@@ -134,8 +136,8 @@ def test_pods_get_two_gpus_by_two_claims_or_by_a_count(namespace: Namespace) -> 
     namespace.wait_running(claims, count)
 
     seen = [_gpus(namespace, claims), _gpus(namespace, claims, "second"), _gpus(namespace, count)]
-    assert [len(one) for one in seen] == [1, 1, 2]
-    assert sorted(minor for one in seen for minor in one) == [0, 1, 2, 3]
+    assert [len(minors) for minors in seen] == [1, 1, 2]
+    assert sorted(minor for minors in seen for minor in minors) == [0, 1, 2, 3]
 
 
 def test_time_slicing_and_mps_apply(namespace: Namespace) -> None:
@@ -151,10 +153,10 @@ def test_time_slicing_and_mps_apply(namespace: Namespace) -> None:
 
     driver = MigDriver(namespace.vgpu.stack.node)
     containers = [(mixed, "ts1"), (mixed, "mps1"), (mps, "second"), (short, "second")]
-    intervals = [driver.time_slice(driver.gpus[minor]) for one in containers for minor in _gpus(namespace, *one)]
+    intervals = [driver.time_slice(driver.gpus[minor]) for container in containers for minor in _gpus(namespace, *container)]
     assert intervals == ["Long", "Default", "Default", "Short"]
     has_daemon = 'test -e "$CUDA_MPS_PIPE_DIRECTORY/control" && echo yes || echo no'
-    answers = [namespace.inside(name, "sh", "-c", has_daemon, container=one).strip() for name, one in containers]
+    answers = [namespace.inside(name, "sh", "-c", has_daemon, container=container).strip() for name, container in containers]
     assert answers == ["no", "yes", "yes", "no"]
 
 
@@ -168,9 +170,14 @@ def test_four_replicas_get_four_mig_profiles_of_one_gpu_each(namespace: Namespac
     replicas = [_start(namespace, template, a="a", b="b", c="c", d="d") for _ in range(4)]
     namespace.wait_running(*replicas)
 
-    seen = sorted([minor for one in profiles for minor in _gpus(namespace, name, one)] for name in replicas)
+    seen = sorted([minor for profile in profiles for minor in _gpus(namespace, name, profile)] for name in replicas)
     assert seen == [[4] * 4, [5] * 4, [6] * 4, [7] * 4]
-    assert [_mig_devices(namespace, replicas[0], one) for one in profiles] == [["1g.5gb"], ["1g.5gb"], ["2g.10gb"], ["3g.20gb"]]
+    assert [_mig_devices(namespace, replicas[0], profile) for profile in profiles] == [
+        ["1g.5gb"],
+        ["1g.5gb"],
+        ["2g.10gb"],
+        ["3g.20gb"],
+    ]
 
 
 def test_mig_devices_are_created_for_selectors_on_capacities(namespace: Namespace) -> None:
@@ -182,12 +189,12 @@ def test_mig_devices_are_created_for_selectors_on_capacities(namespace: Namespac
         mig=_of(_MIG, more_than % 10), config=(_config("mig", "MigDeviceConfig", sharing={"strategy": "TimeSlicing"}),)
     )
 
-    single = [_start(namespace, namespace.template(one)) for one in (_spec(mig=_of(_MIG)), _spec(mig=large), sliced)]
+    single = [_start(namespace, namespace.template(spec)) for spec in (_spec(mig=_of(_MIG)), _spec(mig=large), sliced)]
     pair = _start(namespace, namespace.template(two), few="few", many="many")
     namespace.wait_running(*single, pair)
 
-    assert [_mig_devices(namespace, one) for one in single] == [["1g.5gb"], ["3g.20gb"], ["1g.5gb"]]
-    assert [_mig_devices(namespace, pair, one) for one in ("few", "many")] == [["1g.5gb"], ["4g.20gb"]]
+    assert [_mig_devices(namespace, pod_name) for pod_name in single] == [["1g.5gb"], ["3g.20gb"], ["1g.5gb"]]
+    assert [_mig_devices(namespace, pair, container) for container in ("few", "many")] == [["1g.5gb"], ["4g.20gb"]]
 
 
 def test_dcgm_gets_all_gpus_of_a_full_node_and_occupies_nothing(namespace: Namespace) -> None:
@@ -206,7 +213,7 @@ def test_dcgm_gets_all_gpus_of_a_full_node_and_occupies_nothing(namespace: Names
     second = _start(namespace, dcgm)
     namespace.wait_running(second)
 
-    assert [_gpus(namespace, one) for one in (first, second)] == [[0, 1, 2, 3, 4, 5, 6, 7]] * 2
+    assert [_gpus(namespace, pod_name) for pod_name in (first, second)] == [[0, 1, 2, 3, 4, 5, 6, 7]] * 2
     assert namespace.inside(second, "ls", "/dev/nvidia-caps").split() == ["nvidia-cap2"]  # mig/monitor; mig/config is 1
 
 
@@ -280,8 +287,8 @@ def test_without_the_webhook_only_claims_that_cannot_be_allocated_are_rejected(v
     ]
 
     with _without_webhook(vgpu.cluster):
-        assert [_rejection(vgpu.cluster, one) for one in hopeless] == [Mentions("was not translated")] * len(hopeless)
-        assert [_rejection(vgpu.cluster, one) for one in possible] == [""] * len(possible)
+        assert [_rejection(vgpu.cluster, spec) for spec in hopeless] == [Mentions("was not translated")] * len(hopeless)
+        assert [_rejection(vgpu.cluster, spec) for spec in possible] == [""] * len(possible)
     for name in ("vgpu-manager-nvidia-claims", "vgpu-manager-requests"):
         policy = json.loads(kubectl(vgpu.cluster, "get", "validatingadmissionpolicy", name, "-o", "json"))
         assert policy["status"]["typeChecking"] == {}

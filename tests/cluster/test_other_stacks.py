@@ -10,7 +10,7 @@ from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import SLICES, VgpuCluster
 
 _GPU = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002"
-# dra-plugin looks at the Node each minute, and kubelet tries a refused claim again after a minute or more.
+# dra-plugin polls the Node each minute, and kubelet retries a rejected claim after a minute or more.
 _RECOVERY_S = 240.0
 
 
@@ -22,7 +22,7 @@ def _asked(*, selector: str | None = None) -> Object:
 
 
 def _tainted(vgpu: VgpuCluster) -> dict[str, str]:
-    """The devices that another stack offers too, with the name of the stack."""
+    """The devices that another stack advertises too, with the name of the stack."""
     taints = [(device["name"], taint) for device in vgpu.devices() for taint in device.get("taints", [])]
     return {name: taint["value"] for name, taint in taints if taint["key"] == "manager.nvidia.com/other-gpu-stack"}
 
@@ -35,7 +35,7 @@ def _offer_by_plugin(vgpu: VgpuCluster, amount: str | None) -> None:
 
 
 @pytest.mark.timeout(480)
-def test_a_device_plugin_keeps_new_claims_away_until_it_goes(namespace: Namespace) -> None:
+def test_a_device_plugin_blocks_new_claims_until_it_is_removed(namespace: Namespace) -> None:
     vgpu = namespace.vgpu
     user = namespace.run(pod(namespace.template(_asked())))
     _offer_by_plugin(vgpu, "8")

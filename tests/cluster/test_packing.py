@@ -95,7 +95,7 @@ def test_bridged_pairs_are_preferred_but_not_required(site: Site) -> None:
     site.add_nodes("a", groups=(0, 0, 2, 2, None, None, None, None))
     two = request("gpu-manager", count=2)
 
-    found = [site.allocate(one) for one in (two, share(4, 10, count=3), two)]
+    found = [site.allocate(request) for request in (two, share(4, 10, count=3), two)]
 
     if site.has_preferences:
         assert found[0] == ({"r0/nvlink-numa"}, ["gpu-2", "gpu-3"])
@@ -142,7 +142,7 @@ def test_pods_are_scheduled_while_the_webhook_is_unavailable(site: Site, shipped
     site.add_nodes("a")
     entries = site.api.get(_CONFIGURATION)["webhooks"]
     # The webhook serves HTTP at its port for probes, so each TLS handshake fails.
-    broken = [{**one, "clientConfig": {**one["clientConfig"], "url": "https://127.0.0.1:9444"}} for one in shipped_entries]
+    broken = [{**entry, "clientConfig": {**entry["clientConfig"], "url": "https://127.0.0.1:9444"}} for entry in shipped_entries]
 
     def is_steered() -> bool:
         return _LABEL in create_retrying(site.api, f"{site.pods}?dryRun=All", site.pod())["metadata"].get("labels", {})

@@ -138,14 +138,14 @@ def test_examples_use_memory_of_gpus_that_differ_between_nodes() -> None:
 def test_selftest_tests_a_whole_gpu_and_a_mig_device() -> None:
     with ThreadPoolExecutor() as threads:
         whole, mig = map(
-            json.loads, threads.map(_type, [f"kubectl vgpu selftest --kind {one} -o json" for one in ("gpu", "mig")])
+            json.loads, threads.map(_type, [f"kubectl vgpu selftest --kind {kind} -o json" for kind in ("gpu", "mig")])
         )
 
-    assert [(one["name"], one["result"]) for one in whole["checks"]] == [
+    assert [(check["name"], check["result"]) for check in whole["checks"]] == [
         *((name, "pass") for name in ("pod", "cuda", "device", "kernel", "utilization")),
         *(("mps", "skip"), ("time-slice", "skip"), ("cleanup", "pass")),
     ]
-    passed = [one["name"] for one in mig["checks"] if one["result"] == "pass"]
+    passed = [check["name"] for check in mig["checks"] if check["result"] == "pass"]
     assert passed[2:] == ["device", "kernel", "above-limit", "xids", "cleanup"]
     assert re.search(r"which is the allocated gpu-\d-mig-", mig["checks"][2]["message"])
 
@@ -213,7 +213,7 @@ def test_selftest_fails_with_a_library_that_enforces_nothing(native: Path) -> No
 
     assert (report["node"], report["passed"]) == ("node-b", False)
     remedy = "the memory limit is not enforced; install a working enforcement library: docs/operate/enforcement-library.md"
-    assert [(one["name"], one["result"], one["remedy"]) for one in report["checks"] if one["result"] != "pass"][:4] == [
+    assert [(check["name"], check["result"], check["remedy"]) for check in report["checks"] if check["result"] != "pass"][:4] == [
         ("memory-shown", "fail", remedy),
         ("above-limit", "fail", remedy),
         ("second-process", "fail", remedy),
@@ -227,7 +227,7 @@ def test_selftest_fails_with_a_library_that_enforces_nothing(native: Path) -> No
 def test_the_documented_commands_create_a_mig_instance_on_demand(tmp_path: Path) -> None:
     def placements() -> int:
         slices = json.loads(_type("kubectl get resourceslices --field-selector spec.nodeName=node-a -o json"))["items"]
-        devices = [device for one in slices for device in one["spec"].get("devices") or ()]
+        devices = [device for resource_slice in slices for device in resource_slice["spec"].get("devices") or ()]
         return sum(device["attributes"].get("uuid") == {"string": ""} and not device.get("taints") for device in devices)
 
     def instances() -> list[str]:

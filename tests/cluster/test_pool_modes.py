@@ -60,7 +60,7 @@ def device_of(namespace: Namespace, name: str) -> str:
 
 
 def wait_for_devices(vgpu: VgpuCluster, expected: str) -> None:
-    """`+` marks counters, and `!` a taint."""
+    """Waits for the expected devices. `+` marks counters, and `!` a taint."""
 
     def shown() -> str:
         return " ".join(f"{d['name']}{'+' * ('consumesCounters' in d)}{'!' * ('taints' in d)}" for d in vgpu.devices())

@@ -49,4 +49,4 @@ def test_pod_with_a_share_is_not_preempted(namespace, important):
 
     namespace.wait_event(second, "preemption: 0/1 nodes are available")
 
-    assert {name: one["status"]["phase"] for name, one in namespace.pods().items()} == {first: "Running", second: "Pending"}
+    assert {name: pod["status"]["phase"] for name, pod in namespace.pods().items()} == {first: "Running", second: "Pending"}

@@ -20,7 +20,7 @@ _RECIPES = Path(__file__).parents[2] / "recipes"
 
 
 def _load(file: str, kind: str) -> list[Object]:
-    return [one for one in yaml.safe_load_all((_RECIPES / file).read_text()) if one["kind"] == kind]
+    return [document for document in yaml.safe_load_all((_RECIPES / file).read_text()) if document["kind"] == kind]
 
 
 def _pod_specs() -> dict[str, Object]:
@@ -47,7 +47,7 @@ def test_pods_of_the_recipes_are_valid_and_get_their_gpus(namespace: Namespace, 
     kubectl(cluster, "apply", "--dry-run=server", "-f", str(_RECIPES / "vllm"))
     files = ("vllm/vllm.yaml", "ray/raycluster.yaml", "jupyterhub/templates.yaml")
     templates = tmp_path / "templates.yaml"
-    templates.write_text(yaml.safe_dump_all(one for file in files for one in _load(file, "ResourceClaimTemplate")))
+    templates.write_text(yaml.safe_dump_all(template for file in files for template in _load(file, "ResourceClaimTemplate")))
     kubectl(cluster, "apply", "-f", str(templates))
 
     for name, spec in specs.items():

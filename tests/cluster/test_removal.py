@@ -28,7 +28,7 @@ def test_removed_product_leaves_three_folders_on_the_node_and_nothing_in_the_clu
     assert [folder for folder in kept if not folder.is_dir()] == []
     assert list((node.manager_dir / "claims").glob("[!.]*")) == []
     assert list(kept[2].iterdir()) == []
-    assert [one.name for one in (cluster.kubelet_root / "plugins_registry").iterdir()] == []
+    assert [path.name for path in (cluster.kubelet_root / "plugins_registry").iterdir()] == []
     assert list(cluster.cdi_dir.glob("*manager.nvidia.com*")) == []
 
 

@@ -1,4 +1,4 @@
-"""What a claim can ask for: one of several alternatives, and admin access. What it cannot mean is refused in words."""
+"""What a claim can request: one of several alternatives, and admin access. Mistaken requests are rejected with a reason."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def own_class(vgpu: VgpuCluster) -> Iterator[str]:
 
 @pytest.fixture
 def admin_namespace(vgpu: VgpuCluster) -> Iterator[None]:
-    """Claims of the default namespace may ask for admin access."""
+    """Claims of the default namespace may request admin access."""
     vgpu.cluster.api.patch(_DEFAULT, {"metadata": {"labels": {_LABEL: "true"}}})
     yield
     vgpu.cluster.api.patch(_DEFAULT, {"metadata": {"labels": {_LABEL: None}}})
@@ -65,7 +65,7 @@ def test_second_wish_is_given_where_the_first_cannot_be(namespace: Namespace, us
     assert list(namespace.slices(name).values()) == [Slice(memory_bytes=8 * GIB, cores_percent=30)]
 
 
-def test_request_that_nobody_means_is_refused_when_it_is_applied(namespace: Namespace) -> None:
+def test_obviously_mistaken_request_is_rejected_when_it_is_applied(namespace: Namespace) -> None:
     wishes = {"name": "gpu", "firstAvailable": [_wish("large", "40Gi"), _wish("small", "4096")]}
 
     assert [_refusal(namespace, request("gpu", memory=memory, cores=cores)) for memory, cores in _MISTAKES] == list(
@@ -102,7 +102,7 @@ def test_prefixed_capacity_is_rejected_unless_the_policy_allows_it(namespace: Na
         api.patch(policy, {"spec": {"variables": variables}})
 
 
-def test_request_that_the_scheduler_has_rounded_up_is_refused_on_the_node(namespace: Namespace, own_class: str) -> None:
+def test_request_that_the_scheduler_has_rounded_up_is_rejected_on_the_node(namespace: Namespace, own_class: str) -> None:
     """The policy for requests does not know the classes of a cluster's own."""
     name = namespace.create(pod(namespace.template(claim_spec(_share(own_class, **_SMALL)))))
 
@@ -112,7 +112,7 @@ def test_request_that_the_scheduler_has_rounded_up_is_refused_on_the_node(namesp
 
 
 @pytest.mark.usefixtures("admin_namespace")
-def test_admin_takes_no_gpu_away(namespace: Namespace) -> None:
+def test_admin_access_consumes_no_gpu(namespace: Namespace) -> None:
     """The admin comes first: the scheduler counts shared counters for admin access too, so a GPU in use is not given to it."""
     admin = namespace.run(pod(namespace.template(claim_spec(_whole(count=1, admin=True))), Box(script=_SLEEP)))
 

@@ -124,8 +124,8 @@ def _cuda(namespace: Namespace, name: str, command: str) -> int:
 
 
 def _extensions(namespace: Namespace, target: str, *collections: str) -> list[str]:
-    objects = [one for path in collections or (PODS, CLAIMS) for one in namespace.vgpu.cluster.api.get(path)["items"]]
-    return [name for one in objects if (name := one["metadata"]["name"]).startswith(f"{target}-vgpu-")]
+    objects = [document for path in collections or (PODS, CLAIMS) for document in namespace.vgpu.cluster.api.get(path)["items"]]
+    return [name for document in objects if (name := document["metadata"]["name"]).startswith(f"{target}-vgpu-")]
 
 
 def _limits(namespace: Namespace, name: str) -> list[Slice]:
@@ -196,10 +196,10 @@ def test_advice_under_a_budget_can_be_followed_and_companions_stay_few(namespace
     admin, resize = User(editor.cluster, editor.cluster.admin_kubeconfig), f"kubectl vgpu resize {name}"
 
     def follow(flags: str, words: str) -> list[str]:
-        (line,) = (one for one in editor.type(f"{resize} {flags}", code=1).splitlines() if words in one)
+        (line,) = (line for line in editor.type(f"{resize} {flags}", code=1).splitlines() if words in line)
         advised: list[str] = re.findall(r"`(--[^`]+)`", line)
-        for one in advised:
-            editor.type(f"{resize} {one}")
+        for advice in advised:
+            editor.type(f"{resize} {advice}")
         return advised
 
     def used_bytes() -> int | None:
@@ -224,7 +224,7 @@ def test_extensions_end_with_their_target_and_a_drain_completes(namespace: Names
     exited, deleted, drained = targets = _notebooks(namespace, 1, 2, 3)
     manifests = [editor.type(f"kubectl vgpu resize {name} --memory 8Gi --cores 50 --dry-run=server -o yaml") for name in targets]
     editor.type("kubectl apply -f -", stdin="---\n".join(manifests))
-    namespace.wait_running(*(one for name in targets for one in _extensions(namespace, name, PODS)))
+    namespace.wait_running(*(extension for name in targets for extension in _extensions(namespace, name, PODS)))
     editor.type(f"kubectl vgpu resize {drained} --memory 6Gi")
     assert _limits(namespace, drained) == [Slice(memory_bytes=6 * GIB, cores_percent=50)]
     assert [_cuda(namespace, name, "fill") for name in targets] == [7936, 7936, 5888]
@@ -232,7 +232,7 @@ def test_extensions_end_with_their_target_and_a_drain_completes(namespace: Names
     namespace.inside(exited, "sh", "-c", "echo $$ >/dev/shm/exit")
     namespace.delete(deleted)
     wait_until(lambda: not _extensions(namespace, exited, CLAIMS) + _extensions(namespace, deleted), "the extensions are deleted")
-    assert [namespace.pod(one)["status"]["phase"] for one in _extensions(namespace, exited)] == ["Succeeded"]
+    assert [namespace.pod(extension)["status"]["phase"] for extension in _extensions(namespace, exited)] == ["Succeeded"]
 
     try:
         selector = "--pod-selector=app.kubernetes.io/name in (resize-test,vgpu-extension)"

@@ -55,11 +55,11 @@ class _Shell:
     def back_up(self, kinds: str = _KINDS) -> list[Object]:
         """The namespace's objects as Velero restores them: pods first, and without status, identity, owner and node."""
         items = json.loads(self.succeed(f"get {kinds} -o json --show-managed-fields"))["items"]
-        for one in items:
-            one.pop("status", None)
-            one["metadata"] = {key: value for key, value in one["metadata"].items() if key not in _STRIPPED}
-            one["spec"] = {key: value for key, value in one["spec"].items() if key not in ("nodeName", "priority")}
-        return sorted(items, key=lambda one: one["kind"])
+        for item in items:
+            item.pop("status", None)
+            item["metadata"] = {key: value for key, value in item["metadata"].items() if key not in _STRIPPED}
+            item["spec"] = {key: value for key, value in item["spec"].items() if key not in ("nodeName", "priority")}
+        return sorted(items, key=lambda item: item["kind"])
 
 
 @pytest.fixture(scope="module")
@@ -91,7 +91,7 @@ def _share_pod(namespace: Namespace, *boxes: Box) -> Object:
 def _allocated(namespace: Namespace) -> list[str]:
     """The pods that hold a claim."""
     claims = namespace.vgpu.cluster.api.get(CLAIMS)["items"]
-    return sorted(user["name"] for one in claims for user in one["status"].get("reservedFor", ()))
+    return sorted(user["name"] for claim in claims for user in claim["status"].get("reservedFor", ()))
 
 
 def test_resized_pod_is_restored_at_its_own_size_and_doctor_names_what_is_left(namespace: Namespace, shell: _Shell) -> None:
@@ -105,7 +105,9 @@ def test_resized_pod_is_restored_at_its_own_size_and_doctor_names_what_is_left(n
     assert ["vgpu-manager-companions" in line and f'"{name}-vgpu-' in line for line in errors] == [True, True]
     namespace.wait_running(name)
     assert (list(namespace.slices(name).values()), list(namespace.pods()), _allocated(namespace)) == ([_SHARE], [name], [name])
-    (finding,) = [one for one in json.loads(shell.run("vgpu doctor -o json").stdout)["findings"] if generated in one["said"]]
+    (finding,) = [
+        finding for finding in json.loads(shell.run("vgpu doctor -o json").stdout)["findings"] if generated in finding["said"]
+    ]
     shell.succeed(finding["advice"].split("`")[1].removeprefix("kubectl "))
     assert shell.succeed("get resourceclaims -o name").count("\n") == 1
 
@@ -187,7 +189,7 @@ def test_converted_pod_can_be_recreated_and_copied_from_its_stored_form(namespac
     shell.succeed("replace --force -f FILE", stored)
 
     namespace.wait_running(name, "copy")
-    assert [list(namespace.slices(one).values()) for one in (name, "copy")] == [[_SHARE], [_SHARE]]
+    assert [list(namespace.slices(pod_name).values()) for pod_name in (name, "copy")] == [[_SHARE], [_SHARE]]
     wait_until(lambda: _allocated(namespace) == ["copy", name], "each pod holds one claim")
 
 
@@ -206,4 +208,4 @@ def test_manifest_of_a_grouped_claim_can_be_applied_by_any_verb_also_after_a_res
     results += [(command, shell.run(command, claim)) for command in patches]
 
     assert [(command, done.stderr[:400]) for command, done in results if done.returncode] == []
-    assert [one["spec"] for one in shell.back_up()] == [one["spec"] for one in backup]
+    assert [document["spec"] for document in shell.back_up()] == [document["spec"] for document in backup]

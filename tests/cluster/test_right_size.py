@@ -69,7 +69,7 @@ def _manifest(kind, name, limits, script=SLEEP, **fields):
 
 def _only_pod(namespace, app):
     def names():
-        return [name for name, one in namespace.pods().items() if one["metadata"].get("labels", {}).get("app") == app]
+        return [name for name, pod in namespace.pods().items() if pod["metadata"].get("labels", {}).get("app") == app]
 
     wait_until(lambda: len(names()) == 1, f"{app} has one pod")
     (name,) = names()
@@ -80,11 +80,13 @@ def _only_pod(namespace, app):
 def _claim_statuses(namespace):
     """Also of the claims that the scheduler creates for `nvidia.com/gpu`, which a pod's spec does not name."""
     listed = json.loads(kubectl(namespace.vgpu.cluster, "get", "resourceclaims", "--output=json"))
-    return [one.get("status", {}) for one in listed["items"]]
+    return [claim.get("status", {}) for claim in listed["items"]]
 
 
 def _use(namespace, name, *, used_mib):
-    (status,) = (one for one in _claim_statuses(namespace) if any(user["name"] == name for user in one.get("reservedFor", ())))
+    (status,) = (
+        status for status in _claim_statuses(namespace) if any(user["name"] == name for user in status.get("reservedFor", ()))
+    )
     (allocated,) = status["allocation"]["devices"]["results"]
     number = int(allocated["device"].rpartition("-")[2])
     processes = [{"pid": namespace.processes(name)[0], "used_mib": used_mib, "sm_percent": 10}]
@@ -129,7 +131,7 @@ def _follow_advice(namespace, shell, manifest, *, used_mib):
                 shell("editor", command)
 
         namespace.wait_running("waiting")
-        return printed, [one.memory_bytes for one in namespace.slices_now(_only_pod(namespace, "large")).values()]
+        return printed, [share.memory_bytes for share in namespace.slices_now(_only_pod(namespace, "large")).values()]
     finally:
         shell("editor", "kubectl delete deployment large --ignore-not-found --cascade=foreground")
         namespace.vgpu.stack.node.update_nvml(lambda state: [gpu.update(processes=[]) for gpu in state["gpus"]])
@@ -170,7 +172,7 @@ def test_command_for_a_pod_that_ran_out_of_memory_grows_its_share(namespace, she
     assert f"    {command}" in recommend().splitlines()
     shell("editor", command)
 
-    assert [one.memory_bytes for one in namespace.slices_now("trainer").values()] == [11 * GIB]
+    assert [share.memory_bytes for share in namespace.slices_now("trainer").values()] == [11 * GIB]
     assert "the share has room for that allocation" in why()
 
 
@@ -205,7 +207,7 @@ def test_commands_of_why_start_a_rollout_despite_a_full_budget_and_a_taint(names
         _follow_why(shell, "deploy/web", "every node has a taint")
 
         shell("viewer", "kubectl rollout status deployment/web --timeout=60s")
-        assert [one.memory_bytes for one in namespace.slices_now(_only_pod(namespace, "web")).values()] == [25 * GIB]
+        assert [share.memory_bytes for share in namespace.slices_now(_only_pod(namespace, "web")).values()] == [25 * GIB]
     finally:
         shell("editor", "kubectl delete deployment web --ignore-not-found --cascade=foreground")
 

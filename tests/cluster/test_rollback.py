@@ -56,7 +56,7 @@ async def test_each_version_defines_every_cdi_id_once_and_with_the_same_edits(
     devices = await bench.prepare(SHARE, MIXED, OPT_IN)
     await _restart(bench, today, gates="NRISupport=false")
     devices += await bench.prepare(EAGER)
-    ids = {one for device in devices for one in device.cdi_device_ids}
+    ids = {device_id for device in devices for device_id in device.cdi_device_ids}
     edits = _edits(bench)
     assert (len(ids), _files(bench)) == (6, {cdi_specs.SHARES, cdi_specs.WHOLE})
 

@@ -103,6 +103,6 @@ def _registration_sockets(vgpu: VgpuCluster) -> list[str]:
 
 
 def _writes_of_slices(vgpu: VgpuCluster) -> list[Object]:
-    """Every change to a slice by anybody, as the audit log has it. A dry run, by which a new process asks, stores nothing."""
-    events = (one for one in vgpu.cluster.audit_events() if "dryRun=All" not in one["requestURI"])
-    return [one for one in events if one.get("objectRef", {}).get("resource") == "resourceslices"]
+    """Every change to a slice by any client, as the audit log has it. A dry run, which a new process sends, stores nothing."""
+    events = (event for event in vgpu.cluster.audit_events() if "dryRun=All" not in event["requestURI"])
+    return [event for event in events if event.get("objectRef", {}).get("resource") == "resourceslices"]

@@ -40,7 +40,9 @@ def test_settings_hold_while_the_pod_runs_and_are_undone_with_it(vgpu: VgpuClust
     requests = [{"name": name, "exactly": {"deviceClassName": "gpu-manager"}} for name in ("sliced", "served")]
     entries = [config(time_slicing("Medium"), "sliced"), config(mps(defaultPinnedDeviceMemoryLimit="10Gi"), "served")]
     used = namespace.template({"devices": {"requests": requests, "config": entries}})
-    boxes = [Box(name=name, uses=(one,), script=SLEEP) for name, one in (("a", "served"), ("b", "served"), ("c", "sliced"))]
+    boxes = [
+        Box(name=name, uses=(request,), script=SLEEP) for name, request in (("a", "served"), ("b", "served"), ("c", "sliced"))
+    ]
     document = pod(used, *boxes)
     for container in document["spec"]["containers"]:
         container["image"] = "docker.io/library/python:3.11-slim"
@@ -48,12 +50,12 @@ def test_settings_hold_while_the_pod_runs_and_are_undone_with_it(vgpu: VgpuClust
     namespace.wait_running(name)
 
     assert _changes(vgpu) == (["Medium"], 1)
-    allocations = [namespace.inside(name, "python3", "-c", _CUDA, container=one).split() for one in "bc"]
+    allocations = [namespace.inside(name, "python3", "-c", _CUDA, container=container).split() for container in "bc"]
     assert allocations == [["2", "0"], ["0", "0"]]  # 2 is CUDA_ERROR_OUT_OF_MEMORY
     as_after_login = ("env", "-u", "CUDA_MPS_PIPE_DIRECTORY")
     assert namespace.inside(name, *as_after_login, "python3", "-c", _CUDA, container="b").split() == ["2", "0"]
     namespace.inside(name, "touch", "/dev/shm/from-a", container="a")
-    assert ["from-a" in namespace.inside(name, "ls", "/dev/shm", container=one) for one in "bc"] == [True, False]
+    assert ["from-a" in namespace.inside(name, "ls", "/dev/shm", container=container) for container in "bc"] == [True, False]
 
     namespace.delete(name, grace_s=1)
 
@@ -66,7 +68,7 @@ def test_selftest_checks_both_strategies_and_restores_the_gpu(vgpu: VgpuCluster,
     report = json.loads(kubectl_vgpu(vgpu.cluster, "selftest", "--kind", "gpu", "-n", "default", "-o", "json"))
 
     names = ["pod", "cuda", "device", "kernel", "utilization", "mps", "mps-utilization", "time-slice", "cleanup"]
-    assert [(one["name"], one["result"]) for one in report["checks"]] == [(name, "pass") for name in names]
+    assert [(check["name"], check["result"]) for check in report["checks"]] == [(name, "pass") for name in names]
     assert _changes(vgpu) == ([], 0)
 
 

@@ -95,8 +95,8 @@ def test_pods_run_on_a_tainted_node_and_nvidias_name_is_the_count(namespace: Nam
 
     namespace.wait_running("first", "pair")
     assert "0MiB /   8192MiB" in namespace.inside("first", "nvidia-smi")
-    assert [one.memory_bytes for one in namespace.slices("pair").values()] == [2 * GIB] * 2
-    assert [apply(namespace, one) for one in (document, tolerant, tolerant)] == ["", "", ""]
+    assert [share.memory_bytes for share in namespace.slices("pair").values()] == [2 * GIB] * 2
+    assert [apply(namespace, manifest) for manifest in (document, tolerant, tolerant)] == ["", "", ""]
     assert apply(namespace, pod("pair", limited({GPU: 1, MEMORY: "2Gi"}))) == Mentions(f"{GPU} cannot change from 2 to 1")
 
 
@@ -128,13 +128,13 @@ def test_mig_name_gets_a_static_instance_within_the_budget(namespace: Namespace,
     kubectl(vgpu.cluster, "label", "namespace", "default", f"{_BUDGET}=15Gi")
     vgpu.stack.node.partition_gpu(_GPU7, (9, 0), (19, 4), (19, 5))
     try:
-        wait_until(lambda: "gpu-7-mig-19-5-1" in [one["name"] for one in vgpu.devices()], "the MIG devices are published")
+        wait_until(lambda: "gpu-7-mig-19-5-1" in [device["name"] for device in vgpu.devices()], "the MIG devices are published")
         with mig_classes(vgpu.cluster.api):
             namespace.create(pod("mig", container))
             wait_until(lambda: "nodeName" in namespace.pod("mig")["spec"], "the pod is scheduled")
 
             (claim,) = vgpu.cluster.api.get(CLAIMS)["items"]
-            assert [one["device"] for one in claim["status"]["allocation"]["devices"]["results"]] == ["gpu-7-mig-19-4-1"]
+            assert [result["device"] for result in claim["status"]["allocation"]["devices"]["results"]] == ["gpu-7-mig-19-4-1"]
             namespace.wait_event(namespace.create(pod("second", container)), "is limited to 15 GiB")
     finally:
         namespace.clear()
@@ -150,7 +150,7 @@ def test_exported_pod_runs_again_without_its_template(namespace: Namespace) -> N
 
     namespace.run({"metadata": metadata, "spec": exported["spec"]})
 
-    assert [one.memory_bytes for one in namespace.slices("new").values()] == [2 * GIB]
+    assert [share.memory_bytes for share in namespace.slices("new").values()] == [2 * GIB]
 
 
 def test_mistakes_are_explained_at_apply_time(namespace: Namespace) -> None:
@@ -208,7 +208,7 @@ def test_quota_counts_the_short_form_and_the_default_of_a_limit_range(
 
     namespace.create(document)
 
-    assert [one["name"] for one in namespace.pod("first")["spec"]["resourceClaims"]] == ["main", "default"]
+    assert [claim["name"] for claim in namespace.pod("first")["spec"]["resourceClaims"]] == ["main", "default"]
     cluster.api.wait_for(quota, lambda found: found["status"]["used"] == {key: "6Gi"})
     assert apply(namespace, pod("second", box(memory="3Gi", count=2), **_GATED)) == Mentions(
         f"exceeded quota: gpus, requested: {key}=6Gi, used: {key}=6Gi, limited: {key}=10Gi"

@@ -64,9 +64,12 @@ def site(running_cluster: Cluster, native: Path, tmp_path_factory: pytest.TempPa
 
 
 def _publishes_shares(cluster: Cluster) -> bool:
-    slices = [one["spec"] for one in cluster.api.get(f"{SLICES}?fieldSelector=spec.nodeName%3D{cluster.node_name}")["items"]]
-    shares = [device for one in slices for device in one.get("devices", ()) if device["name"].startswith("vgpu-")]
-    return any(not one.get("taints") for one in shares) and len(slices) == slices[0]["pool"]["resourceSliceCount"]
+    slices = [
+        resource_slice["spec"]
+        for resource_slice in cluster.api.get(f"{SLICES}?fieldSelector=spec.nodeName%3D{cluster.node_name}")["items"]
+    ]
+    shares = [device for spec in slices for device in spec.get("devices", ()) if device["name"].startswith("vgpu-")]
+    return any(not share.get("taints") for share in shares) and len(slices) == slices[0]["pool"]["resourceSliceCount"]
 
 
 def _denial(cluster: Cluster, folder: Path, document: Object, *arguments: str) -> str:
@@ -83,7 +86,7 @@ def test_the_selftest_passes(site: Cluster) -> None:
     assert f"runs on {site.node_name}" in deployment.kubectl_vgpu(site, "selftest")
 
 
-def test_the_policies_restrict_dra_plugin_and_nobody_else(site: Cluster, tmp_path: Path) -> None:
+def test_policies_restrict_only_dra_plugin(site: Cluster, tmp_path: Path) -> None:
     spec = {"driver": "manager.nvidia.com", "nodeName": "b", "pool": {"name": "b", "generation": 1, "resourceSliceCount": 1}}
     written: dict[str, Object] = {
         "vgpu-manager-slices": {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceSlice", "spec": spec},
@@ -91,10 +94,10 @@ def test_the_policies_restrict_dra_plugin_and_nobody_else(site: Cluster, tmp_pat
     }
 
     wait_until(
-        lambda: all(policy in _denial(site, tmp_path, one, _AS_DRA_PLUGIN) for policy, one in written.items()),
+        lambda: all(policy in _denial(site, tmp_path, document, _AS_DRA_PLUGIN) for policy, document in written.items()),
         "both policies deny dra-plugin's account",
     )
-    assert [_denial(site, tmp_path, one) for one in written.values()] == ["", ""]
+    assert [_denial(site, tmp_path, document) for document in written.values()] == ["", ""]
 
 
 def test_the_runtime_class_is_reserved_for_the_namespace(site: Cluster, tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""A real API server accepts the ResourceSlices of every GPU model, and the stand-in accepts and refuses the same slices."""
+"""A real API server accepts the ResourceSlices of every GPU model, and the stand-in accepts and rejects the same slices."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ _ILLEGAL: dict[str, Object] = {
 }
 
 
-def test_the_stand_in_refuses_what_a_real_api_server_refuses(cluster: Cluster) -> None:
+def test_the_stand_in_rejects_what_a_real_api_server_rejects(cluster: Cluster) -> None:
     release = (1, 36) if cluster.version.startswith("v1.36.") else (1, 37)
     cases = _LEGAL | _ILLEGAL
 
@@ -126,11 +126,11 @@ def test_the_stand_in_refuses_what_a_real_api_server_refuses(cluster: Cluster) -
 
 def test_a_real_api_server_accepts_every_gpu_model_in_every_mode(cluster: Cluster) -> None:
     cases = {
-        json.dumps(one): f"{model}, {mode}"  # many modes have slices in common
+        json.dumps(resource_slice): f"{model}, {mode}"  # many modes have slices in common
         for model in gpu_models.NAMES
         for mode, (gpus, rules) in nodes_by_mode(model).items()
         for features in (Features(has_counters=has, has_taints=True, has_informing_taints=True) for has in (True, False))
-        for one in published("elsewhere", *gpus, rules=rules, features=features, uid="0")
+        for resource_slice in published("elsewhere", *gpus, rules=rules, features=features, uid="0")
     }
 
     assert [case for document, case in cases.items() if _is_refused(cluster, json.loads(document))] == []

@@ -53,8 +53,11 @@ def test_new_node_loses_the_taint(vgpu: VgpuCluster) -> None:
     events = "/api/v1/namespaces/default/events?fieldSelector=reason=VgpuStartupTaintRemoved"
     removed = vgpu.cluster.api.wait_for(events, lambda found: bool(found["items"]))["items"]
 
-    assert (_taints(vgpu.cluster), [one["message"] for one in removed]) == ([], [f"removed the taint {_KEY}"])
-    assert vgpu.cluster.api.wait_for(_POLICY, lambda one: "typeChecking" in one.get("status", {}))["status"]["typeChecking"] == {}
+    assert (_taints(vgpu.cluster), [event["message"] for event in removed]) == ([], [f"removed the taint {_KEY}"])
+    assert (
+        vgpu.cluster.api.wait_for(_POLICY, lambda policy: "typeChecking" in policy.get("status", {}))["status"]["typeChecking"]
+        == {}
+    )
 
 
 @pytest.fixture
@@ -82,7 +85,7 @@ def test_pending_share_is_scheduled_only_after_the_taint_is_gone(namespace: Name
         return kubectl_vgpu(cluster, "doctor", expected=1)
 
     events = "/api/v1/namespaces/default/events?fieldSelector=reason=VgpuStartupTaintKept"
-    cluster.api.wait_for(events, lambda found: any(_LIBRARY in one["message"] for one in found["items"]), timeout_s=90)
+    cluster.api.wait_for(events, lambda found: any(_LIBRARY in event["message"] for event in found["items"]), timeout_s=90)
     assert "the startup taint keeps new pods off vgpu-node: GPU shares are unavailable" in doctor()
     assert "(vgpu-node: it still has the startup taint)" in kubectl_vgpu(cluster, "why", name)
     assert "nodeName" not in namespace.pods()[name]["spec"]

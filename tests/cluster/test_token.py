@@ -86,7 +86,7 @@ class Token:
         return asyncio.run(run())
 
     def refusal(self, method: str, path: str, body: Object | None = None) -> str:
-        """Why the API server refuses it; "" where it does not."""
+        """Returns why the API server rejects the request, or "" if it accepts it."""
         try:
             self.ask(method, path, body)
         except ApiRejected as refused:
@@ -147,7 +147,7 @@ def test_event_of_dra_plugin_is_written_and_its_count_rises(cluster: Cluster, to
 
 @pytest.fixture(scope="module")
 def unbounded(running_cluster: Cluster, token: Token) -> Iterator[Token]:
-    """The token with every permission for slices and Events, so that the policies alone refuse; and objects of others."""
+    """Yields the token with every permission for slices and Events, so that only the policies deny. Adds foreign objects."""
     api = running_cluster.api
     rules = [
         {"apiGroups": ["resource.k8s.io"], "resources": ["resourceslices"], "verbs": ["*"]},
@@ -213,7 +213,7 @@ _REFUSED: dict[str, tuple[str, str, Object | None, str]] = {
 
 
 @pytest.mark.parametrize(("method", "path", "body", "reason"), _REFUSED.values(), ids=_REFUSED)
-def test_write_that_is_not_dra_plugins_is_refused_whatever_rbac_allows(
+def test_write_outside_dra_plugins_scope_is_denied_whatever_rbac_allows(
     unbounded: Token, method: str, path: str, body: Object | None, reason: str
 ) -> None:
     assert unbounded.refusal(method, path, body).endswith(f" denied request: {reason}")
@@ -244,9 +244,9 @@ def test_token_of_no_pod_writes_nothing(cluster: Cluster, tmp_path: Path, path: 
 def test_api_server_finds_no_fault_in_the_policies(cluster: Cluster) -> None:
     names = ("slices", "events", "usage", "requests")
     paths = [f"{_POLICIES}/vgpu-manager-{of}" for of in names]
-    checked = [cluster.api.wait_for(path, lambda one: "typeChecking" in one.get("status", {})) for path in paths]
+    checked = [cluster.api.wait_for(path, lambda policy: "typeChecking" in policy.get("status", {})) for path in paths]
 
-    assert [one["status"]["typeChecking"] for one in checked] == [{}, {}, {}, {}]
+    assert [policy["status"]["typeChecking"] for policy in checked] == [{}, {}, {}, {}]
 
 
 @pytest.mark.timeout(300)

@@ -124,8 +124,8 @@ def _apply(vgpu: VgpuCluster, overlay: Path, version: str) -> None:
         f"the active dra-plugin is {version}",
     )
     (services,) = vgpu.cluster.api.get(PODS)["items"]
-    assert {one["restartCount"] for one in services["status"]["containerStatuses"]} == {0}
-    tags = {one["image"].rpartition(":")[2] for one in services["spec"]["containers"]}
+    assert {status["restartCount"] for status in services["status"]["containerStatuses"]} == {0}
+    tags = {container["image"].rpartition(":")[2] for container in services["spec"]["containers"]}
     assert tags == {version}
 
 
@@ -197,14 +197,19 @@ def _register(namespace: Namespace, name: str) -> dict[int, Slice]:
 def _faults(namespace: Namespace) -> set[tuple[str, str]]:
     """The claims and pods, by name, in which the active dra-plugin found a fault when it took over."""
     dra = namespace.vgpu.stack.dra
-    claims = {one["metadata"]["uid"]: one["metadata"]["name"] for one in namespace.vgpu.cluster.api.get(CLAIMS)["items"]}
+    claims = {claim["metadata"]["uid"]: claim["metadata"]["name"] for claim in namespace.vgpu.cluster.api.get(CLAIMS)["items"]}
     pods = {
         status.get("containerID", "").removeprefix("containerd://"): name
-        for name, one in namespace.pods().items()
-        for status in one["status"].get("containerStatuses", ())
+        for name, pod in namespace.pods().items()
+        for status in pod["status"].get("containerStatuses", ())
     }
     reports = [call for call in asyncio.run(dra.debug("calls")) if "drifted" in call]
     assert reports
-    found = {(kind, pods[one]) for report in reports for kind in ("drifted", "unbound", "released") for one in report[kind]}
+    found = {
+        (kind, pods[container_id])
+        for report in reports
+        for kind in ("drifted", "unbound", "released")
+        for container_id in report[kind]
+    }
     states = asyncio.run(dra.debug("claims"))
-    return found | {("quarantined", claims[uid]) for uid, one in states.items() if one["state"] == "quarantined"}
+    return found | {("quarantined", claims[uid]) for uid, claim in states.items() if claim["state"] == "quarantined"}

@@ -14,7 +14,7 @@ from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SCRIPT, SLEEP, STAY, Box, Nam
 from vgpu_testkit.containerd.vgpu_node import Slice, by_all_pids
 
 
-def test_pod_of_a_template_reads_what_it_asked_for_and_registers(namespace: Namespace) -> None:
+def test_pod_of_a_template_reads_its_requested_limits_and_registers(namespace: Namespace) -> None:
     used = namespace.template(claim_spec(request("gpu", memory="8Gi", cores="30")))
 
     name = namespace.run(pod(used, Box(script=f"sleep 100000 & {SCRIPT} wait; {SLEEP}")))
@@ -30,7 +30,7 @@ def test_pod_of_a_template_reads_what_it_asked_for_and_registers(namespace: Name
     assert result["device"] == f"vgpu-{device['index']}"
     assert result["consumedCapacity"] == {"cores": "30", "memory": "8Gi", "spread": "0"}
     assert len(result["shareID"]) == 36
-    (published,) = [one for one in namespace.vgpu.devices() if one["name"] == result["device"]]
+    (published,) = [device for device in namespace.vgpu.devices() if device["name"] == result["device"]]
     assert published["attributes"]["uuid"]["string"] == device["uuid"].lower()
     # The shell's child lives until the test kills it, so no refresh of the PID list can drop it earlier.
     wait_until(lambda: len(namespace.processes(name)) == 2, "only the shell and its child run")
@@ -66,12 +66,12 @@ def test_two_of_one_request_are_on_different_gpus(namespace: Namespace) -> None:
 def test_two_pods_share_a_claim_by_its_requests(namespace: Namespace) -> None:
     used = namespace.claim(claim_spec(request("one", memory="1Gi", cores="10"), request("two", memory="2Gi", cores="20")))
 
-    one = namespace.run(pod(used, Box(uses=("one",))))
-    two = namespace.run(pod(used, Box(uses=("two",))))
+    first = namespace.run(pod(used, Box(uses=("one",))))
+    second = namespace.run(pod(used, Box(uses=("two",))))
 
     given = _gpus(namespace.vgpu.cluster.api.get(f"{CLAIMS}/{used['resourceClaimName']}"))
-    assert namespace.slices(one) == {given["one"][0]: Slice(memory_bytes=1 * GIB, cores_percent=10)}
-    assert namespace.slices(two) == {given["two"][0]: Slice(memory_bytes=2 * GIB, cores_percent=20)}
+    assert namespace.slices(first) == {given["one"][0]: Slice(memory_bytes=1 * GIB, cores_percent=10)}
+    assert namespace.slices(second) == {given["two"][0]: Slice(memory_bytes=2 * GIB, cores_percent=20)}
 
 
 def test_pods_of_one_template_have_a_share_each_and_no_gpu_is_given_twice(namespace: Namespace) -> None:

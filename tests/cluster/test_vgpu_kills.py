@@ -48,7 +48,7 @@ def test_pods_run_or_fail_with_a_reason_when_a_process_is_killed(
     namespace: Namespace, record_property: Callable[[str, object], None], killed: str, turn: int
 ) -> None:
     vgpu = namespace.vgpu
-    # A kubelet that was away while pods vanished needs its own minute to see what they left: the first round has that.
+    # A kubelet that was down while pods vanished needs its own minute to see what they left: the first round has that.
     grace_s = 0 if turn == 0 else 1
     burst = Burst(namespace)
     burst.create(_PODS * 2 // 5)

@@ -56,7 +56,7 @@ def team(cluster: Cluster) -> Iterator[Cluster]:
 
 
 def _budget_leases(cluster: Cluster) -> list[Object]:
-    return [one for one in cluster.api.get(_LEASES)["items"] if one["metadata"]["name"].startswith("gpu-budget-")]
+    return [lease for lease in cluster.api.get(_LEASES)["items"] if lease["metadata"]["name"].startswith("gpu-budget-")]
 
 
 def _claim(name: str, memory: str, cores: str = "10") -> Object:
@@ -99,7 +99,7 @@ def test_of_fifty_claims_at_once_as_many_are_created_as_fit_and_again_when_they_
             team.api.delete(f"{_CLAIMS}/{name}")
 
 
-def test_a_refusal_says_who_has_the_budget_and_so_does_kubectl_vgpu_top(team: Cluster) -> None:
+def test_denial_and_kubectl_vgpu_top_name_the_holders_of_the_budget(team: Cluster) -> None:
     for name, memory in (("train", "60Gi"), ("notebook", "20Gi")):
         team.api.create(_CLAIMS, _claim(name, memory))
 
@@ -131,7 +131,7 @@ def test_a_dry_run_leaves_nothing_behind(team: Cluster) -> None:
     team.api.create(_CLAIMS, _claim("real", "100Gi"))
 
 
-def test_a_template_whose_claims_never_fit_is_refused(team: Cluster) -> None:
+def test_a_template_whose_claims_never_fit_is_rejected(team: Cluster) -> None:
     spec = claim_spec(request("gpu", memory="60Gi", cores="10", count=2))
 
     with pytest.raises(ApiError, match=r"120 GiB.*at most 100 GiB"):
@@ -144,7 +144,7 @@ def test_a_pod_waits_for_the_budget_and_goes_on(team: Cluster) -> None:
     team.api.create(_TEMPLATES, template)
     waiting = pod({"resourceClaimTemplateName": "t"}, Box(script=SLEEP))
     name = team.api.create(f"{_SPACE}/pods", waiting)["metadata"]["name"]
-    team.api.wait_for(f"{_SPACE}/events", lambda events: any(_says_why(one, name) for one in events["items"]))
+    team.api.wait_for(f"{_SPACE}/events", lambda events: any(_says_why(event, name) for event in events["items"]))
 
     team.api.delete(f"{_CLAIMS}/train")
     # Without this, Kubernetes would try again too, but after a pause that doubles each time.
@@ -175,15 +175,15 @@ def gpus(team: Cluster) -> Iterator[Cluster]:
 
 
 def _create_pod(cluster: Cluster, name: str, *templates: str, gates: tuple[str, ...] = ("example.com/queue",)) -> None:
-    claims = [{"name": f"gpu{number}", "resourceClaimTemplateName": one} for number, one in enumerate(templates)]
+    claims = [{"name": f"gpu{number}", "resourceClaimTemplateName": template} for number, template in enumerate(templates)]
     _create_pod_with(cluster, name, claims, gates=gates)
 
 
 def _create_pod_with(cluster: Cluster, name: str, claims: list[Object], *, gates: tuple[str, ...]) -> None:
     spec = {
-        "containers": [{"name": "main", "image": "none", "resources": {"claims": [{"name": one["name"]} for one in claims]}}],
+        "containers": [{"name": "main", "image": "none", "resources": {"claims": [{"name": claim["name"]} for claim in claims]}}],
         "resourceClaims": claims,
-        "schedulingGates": [{"name": one} for one in gates],
+        "schedulingGates": [{"name": gate} for gate in gates],
         "terminationGracePeriodSeconds": 0,
     }
     cluster.api.create(_PODS, {"metadata": {"name": name}, "spec": spec})
@@ -197,14 +197,14 @@ def _wait_settled(cluster: Cluster, *, scheduled: int, rejected: int) -> tuple[l
     """Waits until so many pods have a node, and so many were rejected by the budget. Returns the names of both."""
 
     def split(pods: Object) -> tuple[list[str], list[str]]:
-        bound = [one["metadata"]["name"] for one in pods["items"] if one["spec"].get("nodeName")]
-        return bound, [one["metadata"]["name"] for one in pods["items"] if "is limited to" in str(one["status"])]
+        bound = [pod["metadata"]["name"] for pod in pods["items"] if pod["spec"].get("nodeName")]
+        return bound, [pod["metadata"]["name"] for pod in pods["items"] if "is limited to" in str(pod["status"])]
 
     return split(cluster.api.wait_for(_PODS, lambda pods: tuple(map(len, split(pods))) == (scheduled, rejected)))
 
 
 def _allocated_claims(cluster: Cluster) -> int:
-    return sum("allocation" in one["status"] for one in cluster.api.get(_CLAIMS)["items"])
+    return sum("allocation" in claim["status"] for claim in cluster.api.get(_CLAIMS)["items"])
 
 
 def test_gated_pods_leave_the_budget_to_others_and_it_holds_when_all_gates_open(gpus: Cluster) -> None:
@@ -259,8 +259,8 @@ def test_pod_that_is_retried_for_a_resource_quota_reserves_its_room_once(gpus: C
 def test_pod_starts_beside_its_old_claim_from_a_backup(gpus: Cluster) -> None:
     gpus.api.patch(_SPACE, {"metadata": {"labels": {_MEMORY: "50Gi"}}})
     old = [_claim(name, "40Gi") for name in ("before", "after")]
-    for one in old:
-        one["metadata"]["annotations"] = {"resource.kubernetes.io/pod-claim-name": "gpu0"}
+    for claim in old:
+        claim["metadata"]["annotations"] = {"resource.kubernetes.io/pod-claim-name": "gpu0"}
 
     gpus.api.create(_CLAIMS, old[0])
     _create_pod(gpus, "restored", "40gi", gates=())
@@ -302,7 +302,7 @@ def test_an_unavailable_webhook_blocks_allocations_but_not_their_release(gpus: C
     _create_pod(gpus, "second", "30gi")
     _wait_settled(gpus, scheduled=1, rejected=0)
     claims = gpus.api.wait_for(_CLAIMS, lambda claims: len(claims["items"]) == 2)["items"]
-    allocated, pending = sorted(claims, key=lambda one: one["metadata"]["name"])
+    allocated, pending = sorted(claims, key=lambda claim: claim["metadata"]["name"])
     # The entries as they are shipped. Their Service does not exist in this cluster.
     configuration = yaml.safe_load(_POLICY.with_name("admission.yaml").read_text())
     configuration["metadata"]["name"] = "unavailable"
@@ -332,7 +332,7 @@ def test_an_unavailable_webhook_blocks_allocations_but_not_their_release(gpus: C
         (_CORES, "4.5", "is 4.5; write a percentage, in which one GPU has 100, such as 400 for the compute of four GPUs"),
     ],
 )
-def test_a_malformed_budget_is_refused(cluster: Cluster, label: str, value: str, words: str) -> None:
+def test_a_malformed_budget_is_rejected(cluster: Cluster, label: str, value: str, words: str) -> None:
     path = "/api/v1/namespaces/default?dryRun=All"
 
     with pytest.raises(ApiError) as refusal:

@@ -1,4 +1,4 @@
-"""What the webhook says of claims and of their templates, asked by a real API server. Each refused one has an accepted twin."""
+"""The webhook validates claims and their templates for a real API server. Each rejected one has an accepted counterpart."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ def asked(running_cluster: Cluster) -> Iterator[None]:
     ours = api.get(f"{_CLASSES}/vgpu-manager")
     api.create(_CLASSES, {"metadata": {"name": "team-share"}, "spec": ours["spec"]})
     slices = [slice_of("large", gpu(0), gpu(1)), slice_of("small", gpu(0, L4))]
-    for one in slices:
-        api.create(_SLICES, one)
+    for resource_slice in slices:
+        api.create(_SLICES, resource_slice)
     with webhook(running_cluster):
         yield
-    for one in slices:
-        api.delete(f"{_SLICES}/{one['metadata']['name']}")
+    for resource_slice in slices:
+        api.delete(f"{_SLICES}/{resource_slice['metadata']['name']}")
     api.delete(f"{_CLASSES}/team-share")
 
 
@@ -43,7 +43,7 @@ def _request(device_class: str = "team-share", *selectors: str, count: int = 1, 
         "deviceClassName": device_class,
         "allocationMode": "ExactCount",
         "count": count,
-        "selectors": [{"cel": {"expression": one}} for one in selectors],
+        "selectors": [{"cel": {"expression": selector}} for selector in selectors],
     }
     return {"name": "gpu", "exactly": exactly | ({"capacity": {"requests": capacity}} if capacity else {})}
 
@@ -150,7 +150,9 @@ def _check_faults(said: list[str], *expected: tuple[str, ...]) -> None:
         ),
     ],
 )
-def test_what_no_gpu_can_serve_is_refused(cluster: Cluster, accepted: Object, refused: Object, facts: tuple[str, ...]) -> None:
+def test_request_that_no_gpu_can_satisfy_is_rejected(
+    cluster: Cluster, accepted: Object, refused: Object, facts: tuple[str, ...]
+) -> None:
     assert _said(cluster, claim_spec(accepted)) == []
     _check_faults(_said(cluster, claim_spec(refused)), ("request gpu", *facts))
     _check_faults(_said_of_template(cluster, claim_spec(refused)), ("request gpu", *facts))

@@ -1,4 +1,4 @@
-"""The webhook as a user installs it, by its manifests and its image. It is killed, replaced and gone, and nobody waits."""
+"""The webhook as a user installs it, from its manifests and image. Killing, replacing or removing it blocks no request."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def installed(running_cluster: Cluster, native: Path, tmp_path_factory: pytest.T
     cluster = running_cluster
     rollout.import_images(cluster.machine, native)
     folder = tmp_path_factory.mktemp("webhook")
-    parts = {kind: [os.path.relpath(_KUSTOMIZE / one, folder)] for kind, one in _PARTS.items()}
+    parts = {kind: [os.path.relpath(_KUSTOMIZE / part, folder)] for kind, part in _PARTS.items()}
     (folder / "kustomization.yaml").write_text(json.dumps(parts))
     kubectl(cluster, "apply", "-k", str(folder))
     kubectl(cluster, "apply", "-f", str(_CLASSES))
@@ -58,7 +58,7 @@ def _wait_rolled_out(cluster: Cluster) -> None:
 
 
 def _pod(name: str) -> Object:
-    """A pod that the webhook is asked about, and that nobody schedules."""
+    """Returns a pod that is sent to the webhook, but never scheduled."""
     container = {"name": "main", "image": "x", "resources": {"claims": [{"name": "gpu"}]}}
     claims = [{"name": "gpu", "resourceClaimName": name}]
     return {"metadata": {"name": name}, "spec": {"schedulerName": "nobody", "containers": [container], "resourceClaims": claims}}
@@ -101,7 +101,7 @@ def _steady_creations(cluster: Cluster) -> Iterator[None]:
     finally:
         is_over.set()
         thread.join()
-    stored = {one["metadata"]["name"] for one in cluster.api.get("/api/v1/namespaces/shop/pods")["items"]}
+    stored = {pod["metadata"]["name"] for pod in cluster.api.get("/api/v1/namespaces/shop/pods")["items"]}
     cluster.api.delete("/api/v1/namespaces/shop/pods")
     cluster.api.delete("/apis/resource.k8s.io/v1/namespaces/shop/resourceclaims")
     assert refused == []
@@ -137,7 +137,7 @@ def _restarts(cluster: Cluster) -> int:
 
 
 def _kill_services(cluster: Cluster) -> None:
-    """Ends the process that answers, in both replicas at once. The keeper starts it again."""
+    """Kills the serving process in both replicas at once. The supervisor restarts it."""
     for keeper in _keepers(cluster):
         os.kill(kept_by(keeper), signal.SIGKILL)
 
@@ -164,7 +164,7 @@ def _renew_certificate(cluster: Cluster) -> None:
 def _grow_old(cluster: Cluster) -> None:
     """As if a day had passed since the paths were made at which the API server asks. Returns when it asks at others."""
     entries = cluster.api.get(_CONFIGURATION)["webhooks"]
-    path = {one["name"]: f"/1000000000-{0xFEED:032x}/{one['name'].partition('.')[0]}" for one in entries}
+    path = {entry["name"]: f"/1000000000-{0xFEED:032x}/{entry['name'].partition('.')[0]}" for entry in entries}
     old = [{"name": name, "clientConfig": {"service": {"path": path}}} for name, path in path.items()]
     kubectl(cluster, "patch", "validatingwebhookconfiguration", "vgpu-manager", f"--patch={json.dumps({'webhooks': old})}")
     wait_until(lambda: not {*path.values()} & {*_paths(cluster).values()}, "all paths are replaced")
@@ -173,7 +173,7 @@ def _grow_old(cluster: Cluster) -> None:
 def _paths(cluster: Cluster) -> dict[str, str]:
     """Where the API server asks, by the name of the entry."""
     entries = cluster.api.get(_CONFIGURATION)["webhooks"]
-    return {one["name"]: one["clientConfig"]["service"].get("path", "") for one in entries}
+    return {entry["name"]: entry["clientConfig"]["service"].get("path", "") for entry in entries}
 
 
 def _replicas(cluster: Cluster) -> list[Object]:
@@ -234,13 +234,13 @@ def test_only_the_api_server_gets_an_answer(installed: Cluster) -> None:
 def test_what_kubectl_has_removed_of_the_entries_is_there_again(installed: Cluster) -> None:
     kubectl(installed, "replace", "-f", str(_KUSTOMIZE / "components/webhook/admission.yaml"))
 
-    installed.api.wait_for(_CONFIGURATION, lambda found: all("caBundle" in one["clientConfig"] for one in found["webhooks"]))
+    installed.api.wait_for(_CONFIGURATION, lambda found: all("caBundle" in entry["clientConfig"] for entry in found["webhooks"]))
     assert "" not in _paths(installed).values()
     with _needed(installed):
         wait_until(partial(_is_asked, installed), "the API server trusts the webhook")
 
 
-def test_budget_of_a_namespace_holds_with_the_rights_that_the_webhook_has(installed: Cluster) -> None:
+def test_namespace_budget_is_enforced_with_the_webhooks_own_permissions(installed: Cluster) -> None:
     kubectl(installed, "create", "namespace", "frugal")
     kubectl(installed, "label", "namespace", "frugal", "manager.nvidia.com/gpu-memory-budget=12Gi")
     claims = "/apis/resource.k8s.io/v1/namespaces/frugal/resourceclaims"
@@ -255,7 +255,7 @@ def test_budget_of_a_namespace_holds_with_the_rights_that_the_webhook_has(instal
     kubectl(installed, "delete", "namespace", "frugal", "--wait=false")
 
 
-def test_while_it_is_away_system_and_excluded_namespaces_are_not_even_asked_about(installed: Cluster) -> None:
+def test_system_and_excluded_namespaces_bypass_an_unavailable_webhook(installed: Cluster) -> None:
     kubectl(installed, "create", "namespace", "excluded")
     kubectl(installed, "label", "namespace", "excluded", "manager.nvidia.com/webhook=off")
     deployment.remove_webhook(installed)

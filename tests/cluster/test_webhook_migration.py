@@ -33,18 +33,19 @@ def _documented_overlay(cluster: Cluster, folder: Path) -> dict[str, Object]:
     text = f"resources: [vgpu/overlays/production]\n{example}"
     (folder / "kustomization.yaml").write_text(re.sub(r"\bvgpu/", f"{os.path.relpath(_ROOT, folder)}/deploy/kustomize/", text))
     objects = yaml.safe_load_all(kubectl(cluster, "kustomize", str(folder)))
-    return {one["kind"]: one for one in objects if one["metadata"]["name"] != "vgpu-manager-limits"}
+    return {manifest["kind"]: manifest for manifest in objects if manifest["metadata"]["name"] != "vgpu-manager-limits"}
 
 
 @pytest.fixture(scope="module", autouse=True)
 def webhooks(running_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     rendered = _documented_overlay(running_cluster, tmp_path_factory.mktemp("overlay"))
     variables = {
-        one["name"]: one.get("value") for one in rendered["Deployment"]["spec"]["template"]["spec"]["containers"][0]["env"]
+        variable["name"]: variable.get("value")
+        for variable in rendered["Deployment"]["spec"]["template"]["spec"]["containers"][0]["env"]
     }
     entries = [
-        {"name": one["name"].replace(".", replica, 1), "matchConditions": one["matchConditions"]}
-        for one in rendered["MutatingWebhookConfiguration"]["webhooks"]
+        {"name": entry["name"].replace(".", replica, 1), "matchConditions": entry["matchConditions"]}
+        for entry in rendered["MutatingWebhookConfiguration"]["webhooks"]
         for replica in (".", ".n1.")
     ]
     with two_webhooks(

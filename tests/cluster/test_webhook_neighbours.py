@@ -74,10 +74,12 @@ def shares(cluster: Cluster, stored: Object) -> dict[str, list[str]]:
     for entry in spec.get("resourceClaims", ()):
         (asked,) = cluster.api.get(f"{TEMPLATES}/{entry['resourceClaimTemplateName']}")["spec"]["spec"]["devices"]["requests"]
         memory[entry["name"]] = asked["exactly"]["capacity"]["requests"]["memory"]
-    resources = {one["name"]: one["resources"] for one in (*spec.get("initContainers", ()), *spec["containers"])}
-    assert {claim["name"] for one in resources.values() for claim in one.get("claims", ())} == memory.keys()
-    assert {amount for one in resources.values() for amount in one.get("limits", {}).values()} <= {"0"}
-    return {name: [memory[claim["name"]] for claim in one.get("claims", ())] for name, one in resources.items()}
+    resources = {
+        container["name"]: container["resources"] for container in (*spec.get("initContainers", ()), *spec["containers"])
+    }
+    assert {claim["name"] for requirements in resources.values() for claim in requirements.get("claims", ())} == memory.keys()
+    assert {amount for requirements in resources.values() for amount in requirements.get("limits", {}).values()} <= {"0"}
+    return {name: [memory[claim["name"]] for claim in requirements.get("claims", ())] for name, requirements in resources.items()}
 
 
 def rejection(cluster: Cluster, document: Object) -> str:

@@ -1,4 +1,4 @@
-"""Pods that ask for GPUs by the names of vgpu-manager and HAMi, on a real cluster: they run with the share that they name."""
+"""Pods that request GPUs by the names of vgpu-manager and HAMi, on a real cluster: they run with the share that they name."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def asked(vgpu: VgpuCluster) -> Iterator[None]:
 
 
 def asking(name: str = "main", /, **resources: int) -> Object:
-    """A container that asks for these resources of nvidia.com, as its author writes it."""
+    """A container that requests these resources of nvidia.com, as its author writes it."""
     limits = {f"nvidia.com/{key.replace('_', '-')}": value for key, value in resources.items()}
     return {"name": name, "image": vgpu_node.IMAGE, "command": ["/bin/sh", "-c", STAY], "resources": {"limits": limits}}
 
@@ -82,7 +82,7 @@ def test_containers_have_their_own_shares_and_an_init_container_that_of_its_succ
 
     name = namespace.run(pod(*containers, initContainers=[first]))
 
-    assert [one.cores_percent for one in namespace.slices(name, "train").values()] == [60]
+    assert [share.cores_percent for share in namespace.slices(name, "train").values()] == [60]
     assert list(namespace.slices(name, "serve").values()) == [Slice(memory_bytes=2 * GIB, cores_percent=20)]
     assert len(namespace.vgpu.cluster.api.get(CLAIMS)["items"]) == 2
 
@@ -125,14 +125,16 @@ def test_a_deployment_needs_one_template_and_leaves_no_claims(namespace: Namespa
     names = list(namespace.pods())
 
     namespace.wait_running(*names)
-    assert [list(namespace.slices(one).values()) for one in names] == [[Slice(memory_bytes=GIB, cores_percent=None)]] * 3
+    assert [list(namespace.slices(pod_name).values()) for pod_name in names] == [
+        [Slice(memory_bytes=GIB, cores_percent=None)]
+    ] * 3
     assert len(api.get(TEMPLATES)["items"]) == 1
     api.patch(f"{_DEPLOYMENTS}/old", {"spec": {"replicas": 0}})
     wait_until(lambda: not api.get(CLAIMS)["items"], "the claims are gone with their pods", timeout_s=60)
     api.delete(f"{_DEPLOYMENTS}/old")
 
 
-def test_a_pod_that_is_refused_later_leaves_no_claim(namespace: Namespace) -> None:
+def test_a_pod_that_is_rejected_later_leaves_no_claim(namespace: Namespace) -> None:
     api = namespace.vgpu.cluster.api
 
     with pytest.raises(ApiError, match="Unsupported value"):
@@ -150,7 +152,7 @@ def test_a_dry_run_leaves_nothing(namespace: Namespace) -> None:
     assert api.get(TEMPLATES)["items"] == []
 
 
-def test_what_no_share_can_have_is_refused_with_what_to_write(namespace: Namespace) -> None:
+def test_invalid_share_is_rejected_with_a_correction(namespace: Namespace) -> None:
     with pytest.raises(ApiError, match=r"units of 1 MiB.* 8Mi.* 256Mi"):
         namespace.create(pod(asking(gpu=1, gpumem=8)))
 
@@ -184,4 +186,4 @@ def test_claim_for_nvidias_device_class_runs_on_a_whole_gpu(namespace: Namespace
 
     name = namespace.run(pod(container, resourceClaims=[{"name": "gpu", **used}]))
 
-    assert [one["device"] for one in namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]] == ["gpu-3"]
+    assert [result["device"] for result in namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]] == ["gpu-3"]

@@ -35,7 +35,7 @@ def _template(cluster: Cluster, name: str, *, day: str) -> None:
 
 @pytest.fixture(autouse=True)
 def clean_namespace(cluster: Cluster) -> Iterator[None]:
-    """Takes away what a test leaves."""
+    """Removes what a test leaves."""
     yield
     delete_pods_and_templates(cluster)
 
@@ -44,7 +44,11 @@ def clean_namespace(cluster: Cluster) -> Iterator[None]:
 def four_gpus(cluster: Cluster) -> Iterator[None]:
     """Shares of four GPUs. Neighbours are on different NUMA nodes."""
     classes, slices = f"{RESOURCES}/deviceclasses", f"{RESOURCES}/resourceslices"
-    (shares,) = [one for one in yaml.safe_load_all(_CLASSES.read_text()) if one["metadata"]["name"] == "vgpu-manager"]
+    (shares,) = [
+        device_class
+        for device_class in yaml.safe_load_all(_CLASSES.read_text())
+        if device_class["metadata"]["name"] == "vgpu-manager"
+    ]
     devices = [
         {
             "name": f"vgpu-{i}",
@@ -62,8 +66,8 @@ def four_gpus(cluster: Cluster) -> Iterator[None]:
     spec = {"driver": "manager.nvidia.com", "allNodes": True, "pool": pool, "devices": devices}
     if not cluster.api.exists(f"{classes}/vgpu-manager"):
         cluster.api.create(classes, shares)
-    for one in cluster.api.get(slices)["items"]:  # kubelet leaves those of a driver that is gone for half a minute
-        cluster.api.delete(f"{slices}/{one['metadata']['name']}")
+    for resource_slice in cluster.api.get(slices)["items"]:  # kubelet leaves those of a driver that is gone for half a minute
+        cluster.api.delete(f"{slices}/{resource_slice['metadata']['name']}")
     cluster.api.create(slices, {"metadata": {"name": "tray"}, "spec": spec})
     yield
     cluster.api.delete(f"{slices}/tray")
@@ -78,11 +82,11 @@ def test_gpus_of_one_numa_node_are_preferred_and_others_do(cluster: Cluster) -> 
         document["spec"]["containers"][0]["resources"] = {"limits": limits}
         cluster.api.create(PODS, document)
         path = f"{PODS}/numa-{count}"
-        pod = cluster.api.wait_for(path, lambda one: "nodeName" in one["spec"])
+        pod = cluster.api.wait_for(path, lambda pod: "nodeName" in pod["spec"])
         claim = pod["status"]["resourceClaimStatuses"][0]["resourceClaimName"]
         results = cluster.api.get(f"{CLAIMS}/{claim}")["status"]["allocation"]["devices"]["results"]
         cluster.api.delete(path, grace_s=0)
-        return sorted(one["device"] for one in results)
+        return sorted(result["device"] for result in results)
 
     with webhook(cluster):
         assert given(2) == ["vgpu-0", "vgpu-1" if cluster.version == "v1.36.2" else "vgpu-2"]  # 1.36.2 gets no preferences
@@ -122,7 +126,7 @@ def test_templates_go_when_no_pod_needs_them(cluster: Cluster) -> None:
     with webhook(cluster):
         wait_until(lambda: not api.exists(f"{TEMPLATES}/{unused}"), "the template is gone")
 
-    kept = {one["metadata"]["name"] for one in api.get(TEMPLATES)["items"]}
+    kept = {template["metadata"]["name"] for template in api.get(TEMPLATES)["items"]}
     assert {"copy-of-a-user", "of-a-user", in_use, of_own_pod, of_today} <= kept
 
 

@@ -1,4 +1,4 @@
-"""Pods and their claims, judged by the webhook: a pod that is let through and one that is refused, for each rule.
+"""The webhook validates pods and their claims. Each rule has an admitted pod and a rejected one.
 
 The cluster has no GPUs but those that a test writes into a ResourceSlice. So pods are scheduled, and never start.
 """
@@ -59,7 +59,10 @@ def asked(running_cluster: Cluster) -> Iterator[None]:
 
 def _box(name: str, *uses: str, **fields: Any) -> Object:
     """A container. It uses `two/a`, or all of the claim `two`."""
-    claims = [{"name": one.partition("/")[0]} | ({"request": one.partition("/")[2]} if "/" in one else {}) for one in uses]
+    claims = [
+        {"name": reference.partition("/")[0]} | ({"request": reference.partition("/")[2]} if "/" in reference else {})
+        for reference in uses
+    ]
     return {"name": name, "image": "any", "resources": {"claims": claims}, **fields}
 
 
@@ -162,7 +165,7 @@ _ACCEPTED = {
 }
 
 
-def test_pods_that_no_node_could_run_are_refused(cluster: Cluster) -> None:
+def test_pods_that_no_node_could_run_are_rejected(cluster: Cluster) -> None:
     for pod, facts in _REFUSED.values():
         _check_denied(cluster, pod, "pod default/train", *facts)
 
@@ -210,7 +213,7 @@ def _gpus(cluster: Cluster, **attributes: Object) -> Iterator[None]:
         cluster.api.delete(f"{SLICES}/{name}")
 
 
-def test_what_needs_nri_is_refused_while_a_node_works_without(cluster: Cluster) -> None:
+def test_pod_that_needs_nri_is_rejected_while_a_node_lacks_it(cluster: Cluster) -> None:
     """P1, P7"""
     two_claims, joined = _ACCEPTED["P1, with NRI"], _ACCEPTED["P7, with NRI"]
 
@@ -223,12 +226,12 @@ def test_what_needs_nri_is_refused_while_a_node_works_without(cluster: Cluster) 
 
 
 def _told(cluster: Cluster, words: str) -> Object:
-    """The Event by which the scheduler tells a pod's author of a refusal with these words."""
+    """Returns the scheduler's Event that reports a rejection with these words."""
     found: list[Object] = []
 
     def is_there() -> bool:
         events = cluster.api.get(f"{_NAMESPACE}/events?fieldSelector=reason%3DFailedScheduling")["items"]
-        found[:] = [one for one in events if words in (one.get("message") or "")]
+        found[:] = [event for event in events if words in (event.get("message") or "")]
         return bool(found)
 
     wait_until(is_there, f"an Event says: {words}")
@@ -258,7 +261,7 @@ def _sharing(name: str, request: str) -> Object:
 
 
 def test_a_pod_whose_request_another_pod_holds_waits_and_is_told_why(cluster: Cluster) -> None:
-    """P8, C4. Both pods come before the claim is allocated, so that neither is refused when it is created."""
+    """P8, C4. Both pods come before the claim is allocated, so that neither is rejected when it is created."""
     with _stored(cluster, _sharing("one", "a"), _sharing("other", "a")), _gpus(cluster):
         wanted = "needs request a of claim default/shared, which container main of pod default/"
         told = _told(cluster, wanted)

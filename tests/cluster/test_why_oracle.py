@@ -59,8 +59,8 @@ class _Oracle:
     def add_node(self, node: Object, slices: Callable[[Object], list[Object]]) -> None:
         self._nodes.append(node["metadata"]["name"])
         node["metadata"].setdefault("labels", {})[_NAME] = self._nodes[0]
-        for one in slices(self.create("/api/v1/nodes", node)):
-            self.create(f"{_DRA}/resourceslices", one)
+        for resource_slice in slices(self.create("/api/v1/nodes", node)):
+            self.create(f"{_DRA}/resourceslices", resource_slice)
 
     def confined(self, spec: Object) -> Object:
         """The pod spec for this test's nodes only. Without a grace period, a deletion needs no kubelet."""
@@ -76,13 +76,13 @@ class _Oracle:
     def compare(self, pod: Object, claims: list[Object]) -> str:
         """Asserts that the scheduler does what `why` predicts, and returns which prediction that was."""
         name = pod["metadata"]["name"]
-        for one in claims:
-            self.api.create(_CLAIMS, one | {"metadata": {"name": one["metadata"]["name"]}})
+        for claim in claims:
+            self.api.create(_CLAIMS, claim | {"metadata": {"name": claim["metadata"]["name"]}})
         gated = self.confined(pod["spec"]) | {"schedulingGates": [{"name": _NAME}]}
         self.api.create(_PODS, {"metadata": {"name": name}, "spec": gated})
         said = self.why(name)
         print(name, pod["spec"], claims, said, sep="\n  ")
-        if any("Kubernetes 1.36.2" in one for one in said["reasons"]):
+        if any("Kubernetes 1.36.2" in reason for reason in said["reasons"]):
             self.delete(name)
             return "scheduler defect"
         if said["fits"] is None:
@@ -97,7 +97,7 @@ class _Oracle:
             if not said["fits_without"]:
                 self.delete(name)
                 return "cannot fit"
-            self.delete(*(one.removeprefix(f"{_NAME}/") for one in said["fits_without"]))
+            self.delete(*(pod_name.removeprefix(f"{_NAME}/") for pod_name in said["fits_without"]))
         self.wait_scheduled(name)
         return "fits" if said["fits"] else "fits after the advice"
 
@@ -107,7 +107,7 @@ class _Oracle:
             self.api.delete(f"{_PODS}/{name}", grace_s=0)
 
         def is_released(claim: Object) -> bool:
-            users = {one["name"] for one in claim["status"].get("reservedFor", ())}
+            users = {consumer["name"] for consumer in claim["status"].get("reservedFor", ())}
             return "allocation" not in claim["status"] or bool(users.difference(pods))
 
         self.api.wait_for(_CLAIMS, lambda found: all(map(is_released, found["items"])), timeout_s=_TIMEOUT_S)
@@ -125,7 +125,7 @@ class _Oracle:
         """The name of the pod with this label, once the scheduler has tried to place it with its claim."""
 
         def is_there(found: Object) -> bool:
-            return any(_was_tried(one) and one["status"].get("resourceClaimStatuses") for one in found["items"])
+            return any(_was_tried(pod) and pod["status"].get("resourceClaimStatuses") for pod in found["items"])
 
         (pod,) = self.api.wait_for(f"{_PODS}?labelSelector={label}", is_there, timeout_s=_TIMEOUT_S)["items"]
         return str(pod["metadata"]["name"])
@@ -133,7 +133,8 @@ class _Oracle:
 
 def _was_tried(pod: Object) -> bool:
     return any(
-        one["type"] == "PodScheduled" and one.get("reason") != "SchedulingGated" for one in pod["status"].get("conditions", ())
+        condition["type"] == "PodScheduled" and condition.get("reason") != "SchedulingGated"
+        for condition in pod["status"].get("conditions", ())
     )
 
 

@@ -1,4 +1,4 @@
-"""A cluster whose API server drops shared counters: each GPU is offered in one form, and a restart writes nothing."""
+"""A cluster whose API server drops shared counters: each GPU is published in one form, and a restart writes nothing."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def vgpu(containerd_program: Path, native: Path) -> Iterator[VgpuCluster]:
 
 
 @pytest.mark.timeout(300)
-def test_each_gpu_is_offered_in_one_form_and_a_restart_writes_nothing(vgpu: VgpuCluster) -> None:
+def test_each_gpu_is_published_in_one_form_and_a_restart_writes_nothing(vgpu: VgpuCluster) -> None:
     slices = [s for s in vgpu.cluster.api.get(SLICES)["items"] if s["spec"]["driver"] == vgpu_node.DRIVER]
     assert slice_rules.pool_faults(slices) == []
     assert sorted(d["name"] for s in slices for d in s["spec"].get("devices") or ()) == [f"vgpu-{i}" for i in range(8)]

@@ -75,26 +75,26 @@ def test_pods_of_every_shape_run_with_their_limits(namespace: Namespace, way: Wa
     with running_shapes(namespace, registers=way.registers) as names:
         shown = seen(namespace, names, registers=way.registers)
 
-        assert {where: limits(one) for where, one in shown.items()} == LIMITS
+        assert {where: limits(view) for where, view in shown.items()} == LIMITS
         if way.registers:
-            assert {one["compatibility_mode"] for one in shown.values()} == {_CLIENT}
-            assert [where for where, one in shown.items() if not one["register_uuid"]] == []
+            assert {view["compatibility_mode"] for view in shown.values()} == {_CLIENT}
+            assert [where for where, view in shown.items() if not view["register_uuid"]] == []
             # The shell and device-client.
-            assert [where for where, one in shown.items() if len(one["pids"]) < 2] == []
+            assert [where for where, view in shown.items() if len(view["pids"]) < 2] == []
         else:
-            assert {one["compatibility_mode"] for one in shown.values()} <= set(_CGROUP)
+            assert {view["compatibility_mode"] for view in shown.values()} <= set(_CGROUP)
             assert "comm" in namespace.inside(names["one request"], "ls", "/etc/vgpu-manager/.host_proc/1").split()
         for shape in WHOLE:
             nodes = namespace.inside(names[shape], "ls", "/dev").split()
-            assert len([one for one in nodes if one.removeprefix("nvidia").isdigit()]) == 1
+            assert len([device_node for device_node in nodes if device_node.removeprefix("nvidia").isdigit()]) == 1
         assert modes(namespace, names) == {shape: "lazy" if shape in WHOLE else way.reason for shape in names}
         assert vgpu.eager_claims() == {way.reason: len(names) - len(WHOLE)}
 
 
-def test_what_needs_nri_is_refused_and_the_pod_is_told_why(namespace: Namespace) -> None:
+def test_pod_that_needs_nri_is_rejected_with_the_reason(namespace: Namespace) -> None:
     vgpu = namespace.vgpu
     shared, own = namespace.claim(_ONE), namespace.template(_ONE)
-    # Both reserve the claim before it is prepared: later ones kubelet does not ask for again.
+    # Both reserve the claim before it is prepared: kubelet does not prepare it again for later pods.
     freeze(vgpu.stack.dra)
     try:
         first, second = (namespace.create(pod(shared, Box(script=SLEEP))) for _ in range(2))
@@ -115,11 +115,11 @@ def test_what_needs_nri_is_refused_and_the_pod_is_told_why(namespace: Namespace)
         at_once, f"containers serve and train of pod default/{at_once} can run concurrently and share request gpu"
     )
     namespace.wait_event(two, f"cannot be prepared without NRI: container main of pod default/{two} uses claim default/{two}-")
-    assert [one["status"]["phase"] for one in namespace.pods().values()] == ["Pending"] * 4
+    assert [pod["status"]["phase"] for pod in namespace.pods().values()] == ["Pending"] * 4
 
 
 def test_pod_that_replaces_its_limits_by_files_of_its_own_never_starts(namespace: Namespace) -> None:
-    """The second file would register nobody, so that no later check would see the first one."""
+    """The second file would prevent the registration, so that no later check would see the first one."""
     files = {"vgpu.config": "80 GiB", "device-client": "#!/bin/sh\nexit 0\n"}
     api, maps = namespace.vgpu.cluster.api, "/api/v1/namespaces/default/configmaps"
     forgery = api.create(maps, {"metadata": {"generateName": "forged-"}, "data": files})["metadata"]["name"]
@@ -143,6 +143,6 @@ def test_services_that_need_no_nri_are_ready_and_nri_plugin_says_why_it_is_not(n
 
     _, reason = asyncio.run(vgpu.stack.nri.answer("/readyz"))
     assert f"NRI socket {vgpu.cluster.containerd.nri_socket}: " in reason
-    assert [asyncio.run(one.answer("/readyz"))[0] for one in (vgpu.stack.dra, vgpu.stack.registry)] == [200, 200]
+    assert [asyncio.run(daemon.answer("/readyz"))[0] for daemon in (vgpu.stack.dra, vgpu.stack.registry)] == [200, 200]
     assert Counter(device["name"].partition("-")[0] for device in vgpu.devices()) == {"vgpu": 8, "gpu": 8}
     assert run_pod(vgpu.cluster, script_pod("echo no GPU is asked for")) == "no GPU is asked for\n"

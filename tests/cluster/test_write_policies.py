@@ -42,14 +42,18 @@ def chart() -> dict[str, Object]:
 @pytest.fixture(scope="module")
 def policies(running_cluster: Cluster, chart: dict[str, Object], tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[str]]:
     """Applies the accounts, their permissions and their policies. Other modules may have left the policies of base."""
-    objects = [one for one in chart.values() if one["kind"].startswith(_KINDS) and one["metadata"]["name"].startswith(_OWN)]
-    objects += [one for key, one in chart.items() if key.endswith("/vgpu-manager-device-plugin-events")]
+    objects = [
+        manifest
+        for manifest in chart.values()
+        if manifest["kind"].startswith(_KINDS) and manifest["metadata"]["name"].startswith(_OWN)
+    ]
+    objects += [manifest for key, manifest in chart.items() if key.endswith("/vgpu-manager-device-plugin-events")]
     file = tmp_path_factory.mktemp("writes") / "objects.json"
     file.write_text("\n".join(map(json.dumps, objects)))
     kubectl(running_cluster, "create", "namespace", _NAMESPACE)
     kubectl(running_cluster, "apply", "-f", str(file))
     running_cluster.api.wait_for(f"{_CORE}/serviceaccounts/default", bool)
-    yield [one["metadata"]["name"] for one in objects if one["kind"] == "ValidatingAdmissionPolicy"]
+    yield [manifest["metadata"]["name"] for manifest in objects if manifest["kind"] == "ValidatingAdmissionPolicy"]
     kubectl(running_cluster, "delete", "-f", str(file))
     running_cluster.api.delete(_CORE)
 
@@ -64,23 +68,28 @@ def webhook(running_cluster: Cluster, policies: list[str]) -> Api:
 
 
 def _merged(document: Object, changes: Object) -> Object:
-    both = {key: _merged(document[key], one) for key, one in changes.items() if isinstance(one, dict) and key in document}
+    both = {
+        key: _merged(document[key], change) for key, change in changes.items() if isinstance(change, dict) and key in document
+    }
     return document | changes | both
 
 
 def _check_denied(ask, cases: dict[str, list]) -> None:
-    """`cases` has the inputs of `ask` by the expected message. The API server enforces a new policy after a moment."""
+    """Checks that each case is denied. `cases` has the inputs of `ask` by the expected message.
+
+    The API server enforces a new policy after a moment.
+    """
     first, (case, *_) = next(iter(cases.items()))
     wait_until(lambda: first in ask(case), f"the API server responds: {first}")
-    assert [(one, reason) for words, some in cases.items() for one in some if words not in (reason := ask(one))] == []
+    assert [(case, reason) for words, inputs in cases.items() for case in inputs if words not in (reason := ask(case))] == []
 
 
 def test_policies_have_no_type_errors(cluster: Cluster, policies: list[str]) -> None:
     paths = [f"{_ADMISSION}/validatingadmissionpolicies/{name}" for name in policies]
 
-    checked = [cluster.api.wait_for(path, lambda one: "typeChecking" in one.get("status", {})) for path in paths]
+    checked = [cluster.api.wait_for(path, lambda policy: "typeChecking" in policy.get("status", {})) for path in paths]
 
-    assert [one["status"]["typeChecking"] for one in checked] == [{}] * 9
+    assert [policy["status"]["typeChecking"] for policy in checked] == [{}] * 9
 
 
 def test_webhook_writes_only_generated_templates(cluster: Cluster, webhook: Api) -> None:
@@ -96,14 +105,16 @@ def test_webhook_writes_only_generated_templates(cluster: Cluster, webhook: Api)
     name, config = generated["metadata"]["name"], {"opaque": {"driver": "manager.nvidia.com", "parameters": {}}}
     wishes = [{"name": "a", **_SHARE}, {"name": "b", "deviceClassName": "mig-manager"}]
     cluster.api.patch(_CORE, {"metadata": {"labels": {"resource.kubernetes.io/admin-access": "true"}}})
-    for one in (name, "copy"):
-        cluster.api.create(f"{_DRA}/{kind}", _merged(generated, {"metadata": {"name": one}}))
+    for object_name in (name, "copy"):
+        cluster.api.create(f"{_DRA}/{kind}", _merged(generated, {"metadata": {"name": object_name}}))
     generated["metadata"]["name"] = "vgpu-0123456789abcdef"
 
     _check_denied(
         create,
         {
-            "with a generated name": [{"metadata": {"name": one}} for one in ("gpu", f"{name}-copy", f"my-{name}")],
+            "with a generated name": [
+                {"metadata": {"name": object_name}} for object_name in ("gpu", f"{name}-copy", f"my-{name}")
+            ],
             "in kube-system": [{"metadata": {"namespace": "kube-system"}}],
             "may request only vgpu-manager and mig-manager": [
                 asking(exactly={"deviceClassName": "nic.example.com"}),
@@ -126,7 +137,7 @@ def test_webhook_changes_only_the_usage_of_extended_resources_in_a_quota(cluster
     cluster.api.create(
         f"{_CORE}/resourcequotas", {"metadata": {"name": "all"}, "spec": {"hard": dict.fromkeys(ours + others, "9")}}
     )
-    quota = cluster.api.wait_for(path, lambda one: "pods" in one["status"].get("used", {}))
+    quota = cluster.api.wait_for(path, lambda quota: "pods" in quota["status"].get("used", {}))
     del quota["metadata"]["resourceVersion"]
 
     def update(changes: Object) -> str:
@@ -142,7 +153,7 @@ def test_webhook_changes_only_the_usage_of_extended_resources_in_a_quota(cluster
                     {"metadata": _ABSENT_OWNER},
                     {"metadata": {"labels": {"a": "b"}}},
                 ],
-                "only the usage of extended": [{"status": {"used": one}} for one in (None, *({key: "1"} for key in others))],
+                "only the usage of extended": [{"status": {"used": used}} for used in (None, *({key: "1"} for key in others))],
             },
         )
         assert update({"status": {"used": dict.fromkeys(ours, "2")}}) == ""
@@ -173,19 +184,19 @@ def test_webhook_changes_only_the_ca_bundle_and_the_paths(
         {"matchConditions": [{"name": "never", "expression": "false"}]},
         {"name": "other.manager.nvidia.com"},
         {"clientConfig": {"service": None, "url": "https://127.0.0.1:9443"}},
-        *({"clientConfig": {"service": one}} for one in ({"name": "other"}, {"namespace": "other"}, {"port": 1})),
+        *({"clientConfig": {"service": service}} for service in ({"name": "other"}, {"namespace": "other"}, {"port": 1})),
     ]
-    lists = [[_merged(first, one), *others, last] for one in changed]
+    lists = [[_merged(first, change), *others, last] for change in changed]
     lists += [[first, *others, last | {"clientConfig": {"url": "https://127.0.0.1:9444"}}], [*others, last], None]
     _check_denied(
         update,
         {
-            "only caBundle and the path": [{"webhooks": one} for one in lists],
+            "only caBundle and the path": [{"webhooks": webhooks} for webhooks in lists],
             "owners or finalizers": [{"metadata": _ABSENT_OWNER}, {"metadata": {"finalizers": ["a.io/b"]}}],
         },
     )
     entries = with_secret_paths(stored, datetime.now(UTC), "0" * 32)["webhooks"]
-    assert update({"webhooks": [_merged(one, {"clientConfig": {"caBundle": "Y2E="}}) for one in entries]}) == ""
+    assert update({"webhooks": [_merged(entry, {"clientConfig": {"caBundle": "Y2E="}}) for entry in entries]}) == ""
 
 
 def test_webhook_writes_only_its_own_leases(cluster: Cluster, webhook: Api) -> None:
@@ -209,7 +220,7 @@ def test_webhook_changes_only_the_nominated_node_of_an_unscheduled_pod(cluster: 
     cluster.api.create(f"{_CORE}/pods", {"metadata": {"name": "bound"}, "spec": {**spec, "nodeName": "absent"}})
     changes = [{"status": {"phase": "Failed"}}, {"status": {"podIP": "10.0.0.1"}}, {"metadata": {"labels": {"a": "b"}}}]
 
-    _check_denied(patch, {"only status.nominatedNodeName": [*(("waiting", one) for one in changes), ("bound", {})]})
+    _check_denied(patch, {"only status.nominatedNodeName": [*(("waiting", change) for change in changes), ("bound", {})]})
     assert patch(("waiting", {"status": {"nominatedNodeName": "a"}})) == ""
     cluster.api.patch(f"{_CORE}/pods/waiting/status", {"status": {"nominatedNodeName": "a"}})
     assert patch(("waiting", {"status": {"nominatedNodeName": None}})) == ""
@@ -251,7 +262,7 @@ def test_self_test_creates_only_unprivileged_pods(cluster: Cluster) -> None:
         "must have the label": [{"metadata": {"labels": {"app.kubernetes.io/name": "vgpu-manager"}}}],
         "the host's namespaces, or volumes": [
             *({"spec": {field: True}} for field in ("hostPID", "hostIPC", "hostNetwork")),
-            *({"spec": {"volumes": [{"name": "a", **one}]}} for one in volumes),
+            *({"spec": {"volumes": [{"name": "a", **volume}]}} for volume in volumes),
         ],
         "must run as non-root, without privileges": [
             container(securityContext={"privileged": True, "allowPrivilegeEscalation": None}),
@@ -276,7 +287,7 @@ def test_self_test_creates_only_unprivileged_pods(cluster: Cluster) -> None:
     assert "may not change pods" in denial(account, "PATCH", f"{_CORE}/pods/{name}-x", {"metadata": {"labels": {"a": "b"}}})
     assert "start with vgpu-selftest-" in denial(account, "DELETE", f"{_JOBS}/other")
     claims = [extension, *(kinds.adapt_claim(claim, kinds.Scope(kind=kind)) for kind in kinds.CLASSES)]
-    claims += [kinds.adapt_claim(claim, kinds.Scope(kind="gpu", strategy=one)) for one in ("mps", "time-slice")]
+    claims += [kinds.adapt_claim(claim, kinds.Scope(kind="gpu", strategy=strategy)) for strategy in ("mps", "time-slice")]
     assert {create_job({}), create_pod({}), *map(create_claim, claims)} == {""}
 
 
@@ -306,7 +317,9 @@ def test_hook_only_adds_pod_security_labels(cluster: Cluster) -> None:
         return denial(account, "PATCH", _CORE, {"metadata": metadata})
 
     labels = ({"a": "b"}, {f"{security}/audit": "privileged"}, {f"{security}/audit": None})
-    _check_denied(patch, {"may only add": [*({"labels": one} for one in labels), {"annotations": {"a": "b"}}, _ABSENT_OWNER]})
+    _check_denied(
+        patch, {"may only add": [*({"labels": label_set} for label_set in labels), {"annotations": {"a": "b"}}, _ABSENT_OWNER]}
+    )
     assert patch({"labels": {f"{security}/enforce": "privileged", f"{security}/warn": "privileged"}}) == ""
 
 
