@@ -38,7 +38,7 @@ def _apply(namespace: Namespace, native: Path, file: str, labels: Object) -> str
 
 def _wait_workers(namespace: Namespace, count: int) -> list[str]:
     found = namespace.vgpu.cluster.api.wait_for(_WORKERS, lambda pods: len(pods["items"]) == count, timeout_s=120)
-    names = [one["metadata"]["name"] for one in found["items"]]
+    names = [item["metadata"]["name"] for item in found["items"]]
     namespace.wait_running(*names)
     return names
 
@@ -52,7 +52,7 @@ def test_each_worker_starts_ray_with_one_gpu_and_gets_a_share(
     name = _apply(namespace, native, file, {})
 
     for worker in _wait_workers(namespace, 2):
-        assert [one.memory_bytes for one in namespace.slices_now(worker, "ray-worker").values()] == [16 * GIB]
+        assert [share.memory_bytes for share in namespace.slices_now(worker, "ray-worker").values()] == [16 * GIB]
         wait_until(lambda: "--num-gpus=1" in api.log("default", worker, container="ray-worker").split(), "Ray has a GPU")  # noqa: B023
     assert len(api.get(CLAIMS)["items"]) == 2
     assert api.get(f"{RAY_CLUSTERS}/{name}")["status"]["desiredGPU"] == desired_gpus

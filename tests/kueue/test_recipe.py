@@ -27,7 +27,7 @@ def _wait_jobs(namespace: Namespace, expected: dict[str, int]) -> None:
 
     def holds() -> bool:
         pods = namespace.pods().values()
-        found = Counter((one["metadata"]["labels"][_JOB], one["status"]["phase"]) for one in pods)
+        found = Counter((pod["metadata"]["labels"][_JOB], pod["status"]["phase"]) for pod in pods)
         return found == {(job, "Running"): count for job, count in expected.items()}
 
     wait_until(holds, f"the running pods are {expected}", timeout_s=180)
@@ -76,7 +76,7 @@ def test_short_form_preempts_only_shares_and_they_resume_afterwards(namespace: N
 
     _wait_jobs(namespace, {"low-whole": 4, "short-form": 1})
     (share,) = kueue.wait_pods("short-form")
-    assert [one.memory_bytes for one in namespace.slices_now(share).values()] == [8 * GIB]
+    assert [share.memory_bytes for share in namespace.slices_now(share).values()] == [8 * GIB]
 
     kubectl(kueue.cluster, "delete", "-f", str(RECIPE / "short-form.yaml"))
 

@@ -23,8 +23,8 @@ def _pod(*limits: Object) -> Object:
     """A pod with a container for each of these limits. The first is called main."""
     document = pod({}, *(Box(name=f"other-{number}" if number else "main", script=SLEEP) for number in range(len(limits))))
     del document["spec"]["resourceClaims"]
-    for container, one in zip(document["spec"]["containers"], limits, strict=True):
-        container["resources"] = {"limits": one}
+    for container, limit in zip(document["spec"]["containers"], limits, strict=True):
+        container["resources"] = {"limits": limit}
     return document
 
 
@@ -35,7 +35,7 @@ def _queue(namespace: Namespace, document: Object, priority: str = "low") -> str
 
 def _shares_gib(namespace: Namespace, name: str) -> list[float]:
     namespace.wait_running(name)
-    return [(one.memory_bytes or 0) / GIB for one in namespace.slices_now(name).values()]
+    return [(share.memory_bytes or 0) / GIB for share in namespace.slices_now(name).values()]
 
 
 @pytest.fixture
