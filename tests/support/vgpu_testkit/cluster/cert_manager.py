@@ -45,7 +45,9 @@ def _self_signed(spec: Object) -> tuple[bytes, bytes]:
         .not_valid_before(now)
         .not_valid_after(now + timedelta(days=90))
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(x509.SubjectAlternativeName([x509.DNSName(one) for one in spec["dnsNames"]]), critical=not subject)
+        .add_extension(
+            x509.SubjectAlternativeName([x509.DNSName(dns_name) for dns_name in spec["dnsNames"]]), critical=not subject
+        )
         .sign(key, hashes.SHA256())
     )
     pem, pkcs1 = serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL

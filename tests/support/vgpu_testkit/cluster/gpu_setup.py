@@ -29,7 +29,9 @@ def deployed_with_gpu_setup(cluster: Cluster, native: Path, kustomization: Path)
     """Like `deployed`, but the webhook serves the default namespace, and only privileged pods can read MIG devices."""
     with deployed(cluster, native, kustomization, set_up_gpus=_set_up_gpus, shares=_WHOLE_GPUS) as running:
         for name in ("vgpu-gpu-setup", "vgpu-mps", "vgpu-monitor"):
-            cluster.api.wait_for(f"{_DAEMON_SETS}/{name}", lambda one: one["status"]["numberReady"] == 1, timeout_s=120)
+            cluster.api.wait_for(
+                f"{_DAEMON_SETS}/{name}", lambda daemon_set: daemon_set["status"]["numberReady"] == 1, timeout_s=120
+            )
         wait_until(lambda: _gpus_with_placements(running) == {4, 5, 6, 7}, "the placements are published")
         enable_webhook(cluster)
         yield running
@@ -57,7 +59,7 @@ def _set_up_gpus(node: Node) -> None:
 
 
 def _gpus_with_placements(vgpu: VgpuCluster) -> set[int]:
-    return {one["attributes"]["minor"]["int"] for one in vgpu.devices() if "-mig-" in one["name"]}
+    return {device["attributes"]["minor"]["int"] for device in vgpu.devices() if "-mig-" in device["name"]}
 
 
 def _translates_claims(cluster: Cluster) -> bool:

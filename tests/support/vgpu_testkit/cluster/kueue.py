@@ -52,12 +52,12 @@ class Kueue:
         """The names of a Job's pods, once it has any."""
         path = f"{PODS}?labelSelector=batch.kubernetes.io/job-name={job}"
         found = self.cluster.api.wait_for(path, lambda pods: bool(pods["items"]), timeout_s=60)
-        return [one["metadata"]["name"] for one in found["items"]]
+        return [item["metadata"]["name"] for item in found["items"]]
 
     def workload(self, job: str) -> Object:
         """The job's Workload. Empty until Kueue has created it."""
         found = self.cluster.api.get(WORKLOADS)["items"]
-        return next((one for one in found if one["metadata"]["ownerReferences"][0]["name"] == job), {})
+        return next((workload for workload in found if workload["metadata"]["ownerReferences"][0]["name"] == job), {})
 
     def usage(self, job: str) -> dict[str, str]:
         """What Kueue charges for the job, once it is admitted."""
@@ -67,7 +67,10 @@ class Kueue:
     def usage_by_pod_set(self, job: str) -> dict[str, dict[str, str]]:
         """The same for a job with several pod templates."""
         self.wait_condition(job, "Admitted", "is admitted")
-        return {one["name"]: one["resourceUsage"] for one in self.workload(job)["status"]["admission"]["podSetAssignments"]}
+        return {
+            assignment["name"]: assignment["resourceUsage"]
+            for assignment in self.workload(job)["status"]["admission"]["podSetAssignments"]
+        }
 
     def wait_condition(self, job: str, kind: str, words: str) -> None:
         """Returns when the message of a condition of the job's Workload has these words.
@@ -77,7 +80,10 @@ class Kueue:
         """
 
         def conditions() -> dict[str, str]:
-            return {one["type"]: one["message"] for one in self.workload(job).get("status", {}).get("conditions", ())}
+            return {
+                condition["type"]: condition["message"]
+                for condition in self.workload(job).get("status", {}).get("conditions", ())
+            }
 
         try:
             wait_until(lambda: words in conditions().get(kind, ""), f"{kind} of {job} has {words!r}")

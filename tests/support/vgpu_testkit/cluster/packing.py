@@ -57,8 +57,8 @@ class Site:
             name = f"{self.name}-{short}"
             labels = {"site": self.name, "short": short, "kubernetes.io/hostname": name}
             node = {"metadata": {"name": name, "labels": labels}, "status": {"capacity": {"pods": "50", "cpu": "64"}}}
-            for one in published(name, *gpus, uid=self.create("/api/v1/nodes", node)["metadata"]["uid"]):
-                self.create(f"{DRA}/resourceslices", one)
+            for resource_slice in published(name, *gpus, uid=self.create("/api/v1/nodes", node)["metadata"]["uid"]):
+                self.create(f"{DRA}/resourceslices", resource_slice)
         for short in names:
             # The probe has no label, and requests no CPU. It takes a share of GPU 0.
             self.place(self.pod(policy="none", on=short, containers=[{"name": "main", "image": "none"}]))
@@ -87,7 +87,7 @@ class Site:
         self.add_template(name := f"template-{next(self._numbers)}", wanted)
         self.place(pod := self.pod(name))
         results = self.results_of(pod["metadata"]["name"])
-        return {one["request"] for one in results}, sorted(one["device"] for one in results)
+        return {result["request"] for result in results}, sorted(result["device"] for result in results)
 
     def results_of(self, pod: str) -> list[Object]:
         """The allocation results of a scheduled pod's only claim."""

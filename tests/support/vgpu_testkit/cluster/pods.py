@@ -26,7 +26,7 @@ def script_pod(script: str, *, claim: str | None = None) -> Object:
 def container_ids(pod: Object) -> list[str]:
     """The runtime's IDs of the pod's app containers that have been created."""
     statuses = pod["status"].get("containerStatuses", [])
-    return [one["containerID"].partition("://")[2] for one in statuses if "containerID" in one]
+    return [status["containerID"].partition("://")[2] for status in statuses if "containerID" in status]
 
 
 def delete_pods(cluster: Cluster) -> None:

@@ -38,7 +38,7 @@ class Wanted:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scenario:
-    """`cpus` are those of each node. `queue` starts with the oldest pod."""
+    """A cluster and its pending pods. `cpus` are those of each node. `queue` starts with the oldest pod."""
 
     cpus: dict[str, int]
     running: tuple[Wanted, ...]
@@ -47,7 +47,10 @@ class Scenario:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outcome:
-    """`results` has each pod, including those that ran before. `hints` and `nodes` have only pods that have one."""
+    """The result of a scenario.
+
+    `results` has each pod, including those that ran before. `hints` and `nodes` have only pods that have one.
+    """
 
     results: dict[str, str]
     hints: dict[str, str]

@@ -27,7 +27,7 @@ def create_retrying(api: Api, path: str, document: Object) -> Object:
         try:
             created.update(api.create(path, document))
         except ApiError as error:
-            if not any(one in str(error) for one in _TRANSIENT):
+            if not any(text in str(error) for text in _TRANSIENT):
                 raise
         return bool(created)
 

@@ -18,7 +18,10 @@ WHOLE = request("gpu-manager")
 
 
 class World:
-    """`log` has the steps that were applied, such as "hold a for new". Nodes have 16 CPUs, and H100s with 79 GiB."""
+    """A model of a cluster whose nodes have 16 CPUs, and H100s with 79 GiB.
+
+    `log` has the steps that were applied, such as "hold a for new".
+    """
 
     def __init__(self, *nodes, gpus=1):
         self.now_s, self.inventory, self.log = 1_800_000_000.0, Inventory(), []

@@ -44,7 +44,7 @@ def install(cluster: Cluster) -> None:
 
 
 def token(cluster: Cluster, **spec: object) -> str:
-    """A token of the account. `spec` is more of what the TokenRequest asks for."""
+    """A token of the account. `spec` has further fields of the TokenRequest."""
     request = {"spec": {"expirationSeconds": _TOKEN_S, **spec}}
     answer = cluster.api.create(f"{_COLLECTIONS['ServiceAccount']}/vgpu-manager/token", request)
     found: str = answer["status"]["token"]

@@ -74,7 +74,7 @@ class Burst:
             time.sleep(_POLL_S)
 
     def wrong_limits(self) -> list[str]:
-        """The pods that run or have run and read anything but what they had asked for."""
+        """The pods that run or have run and read anything but what they had requested."""
         wrong = []
         for name, kind in self._kinds().items():
             if kind == "running":
@@ -84,12 +84,12 @@ class Burst:
         return wrong
 
     def _kinds(self) -> dict[str, Kind]:
-        """What each is at this moment, by one look at all of them."""
+        """What each is at this moment, from one listing."""
         found = self._namespace.pods()
         return {name: self._kind(name, found[name]["status"]) for name in self._pods}
 
     def _kind(self, name: str, status: Object) -> Kind:
-        states = [one["state"] for one in status.get("containerStatuses") or [{"state": {}}]]
+        states = [container["state"] for container in status.get("containerStatuses") or [{"state": {}}]]
         if status["phase"] == "Succeeded" or (status["phase"] == "Running" and all("running" in state for state in states)):
             return "running"
         # What keeps trying is waited for; a pod has failed for good where it is not restarted.
@@ -101,8 +101,8 @@ class Burst:
 
 def _is_told(status: Object, events_and_log: list[str]) -> bool:
     """Whether the pod's status, an Event or the program itself says why the pod failed."""
-    terminated = (one["state"].get("terminated", {}) for one in status.get("containerStatuses", ()))
-    has_message = any(one.get("message") for one in (status, *terminated))
+    terminated = (container["state"].get("terminated", {}) for container in status.get("containerStatuses", ()))
+    has_message = any(state.get("message") for state in (status, *terminated))
     return has_message or any(" Failed: " in line for line in events_and_log) or "device-client: " in events_and_log[-1]
 
 

@@ -56,7 +56,7 @@ def remove_workloads(cluster: Cluster) -> None:
 def overlay(folder: Path, *, components: Iterable[str] = (), images: Iterable[Mapping[str, str]] = ()) -> Path:
     """A new folder with a kustomization: the playground, with further components, and with other names of images."""
     folder.mkdir()
-    named = [os.path.relpath(_REPOSITORY / "deploy/kustomize/components" / one, folder) for one in components]
+    named = [os.path.relpath(_REPOSITORY / "deploy/kustomize/components" / component, folder) for component in components]
     document = {"resources": [os.path.relpath(PLAYGROUND, folder)], "components": named, "images": list(images)}
     (folder / "kustomization.yaml").write_text(json.dumps(document))
     return folder
@@ -91,7 +91,7 @@ def deployed(
         vgpu_node.import_demo_image(cluster.containerd, native, node.root / "image.tar")
         kubectl(cluster, "label", "--overwrite", "node", cluster.node_name, LABEL)
         try:
-            # What the webhook refuses is to reach the node here: these tests are about what the node does then.
+            # Pods that the webhook would reject must reach the node, because these tests are about the node's reaction.
             kubectl(cluster, "label", "--overwrite", "namespace", "default", f"{UNASKED}=off")
             install(cluster, kustomization)
             running = VgpuCluster(cluster=cluster, stack=pod_stack(cluster, node), shares=shares)

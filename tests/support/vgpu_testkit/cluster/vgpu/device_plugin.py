@@ -119,7 +119,7 @@ def gpu_pod(script: str, *, limits: Mapping[str, int], init: str | None = None) 
 
 
 def offer_as_resource(cluster: Cluster, gpus: str) -> None:
-    """Has device-plugin offer these GPUs, such as "7" or "none", and dra-plugin the others. Returns when both know."""
+    """Has device-plugin advertise these GPUs, such as "7" or "none", and dra-plugin the others. Returns when both know."""
     for daemon, container in (("vgpu-manager", "dra-plugin"), ("vgpu-device-plugin", "device-plugin")):
         setting = f"VGPU_DEVICE_PLUGIN_GPUS={gpus}"
         kubectl(cluster, "set", "env", f"daemonset/{daemon}", "-n", NAMESPACE, "-c", container, setting)
@@ -147,7 +147,7 @@ def applied(cluster: Cluster, folder: Path, kustomization: str, *components: str
     """In the block, this kustomization with device-plugin is applied, and its pod is Ready. Then it is deleted, and all pods."""
     document = {
         "resources": [os.path.relpath(_KUSTOMIZE / kustomization, folder)],
-        "components": [os.path.relpath(_KUSTOMIZE / "components" / one, folder) for one in components],
+        "components": [os.path.relpath(_KUSTOMIZE / "components" / component, folder) for component in components],
         "patches": [{"patch": json.dumps(_SIMULATED)}],
     }
     (folder / "kustomization.yaml").write_text(json.dumps(document))
@@ -159,6 +159,6 @@ def applied(cluster: Cluster, folder: Path, kustomization: str, *components: str
         for pod in cluster.api.get(PODS)["items"]:
             cluster.api.delete(f"{PODS}/{pod['metadata']['name']}", grace_s=0)
         kubectl(cluster, "delete", "--ignore-not-found", "-k", str(folder), "--timeout=120s")
-        # dra-plugin keeps off GPUs that another plugin seems to offer.
+        # dra-plugin keeps off GPUs that another plugin seems to advertise.
         node = f"/api/v1/nodes/{cluster.node_name}"
         wait_until(lambda: cluster.api.get(node)["status"]["capacity"].get(GPU, "0") == "0", "the Node has no GPUs any more")

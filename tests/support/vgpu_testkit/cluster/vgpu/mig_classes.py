@@ -17,7 +17,7 @@ _CLASSES = "/apis/resource.k8s.io/v1/deviceclasses"
 @contextmanager
 def mig_classes(api: Api) -> Iterator[None]:
     """In the block, the cluster has them all."""
-    names = [api.create(_CLASSES, one)["metadata"]["name"] for one in yaml.safe_load_all(_FILE.read_text())]
+    names = [api.create(_CLASSES, device_class)["metadata"]["name"] for device_class in yaml.safe_load_all(_FILE.read_text())]
     try:
         yield
     finally:

@@ -26,7 +26,9 @@ def usage_with(cluster: Cluster, pod: str, *, processes: int) -> NodeUsage:
 
     def is_shown() -> bool:
         found[:] = [usage(cluster)]
-        return [(one.pod, part.processes) for one in found[0].containers for part in one.parts] == [(pod, processes)]
+        return [(container.pod, part.processes) for container in found[0].containers for part in container.parts] == [
+            (pod, processes)
+        ]
 
     wait_until(is_shown, f"the monitor shows {processes} processes of {pod}")
     return found[0]

@@ -42,7 +42,7 @@ class PodDaemon(Daemon):
     def status(self) -> Object:
         """What the pod's status says of the container."""
         (pod,) = self.cluster.api.get(PODS)["items"]
-        found: Object = next(one for one in pod["status"]["containerStatuses"] if one["name"] == self.name)
+        found: Object = next(status for status in pod["status"]["containerStatuses"] if status["name"] == self.name)
         return found
 
     def start(self) -> None:

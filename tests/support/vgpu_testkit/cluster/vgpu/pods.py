@@ -43,7 +43,7 @@ SLEEP = "exec sleep 100000"
 _EVENTS = "/api/v1/namespaces/default/events"
 _RUNNING_S = 90.0
 _TOLD_S = 60.0
-# A kubelet that was away when a pod went finds out about its claims once a minute.
+# A kubelet that was down when a pod was deleted finds out about its claims once a minute.
 _GONE_S = 120.0
 
 
@@ -78,7 +78,7 @@ class Box:
     restart: str | None = None
 
     def document(self) -> Object:
-        claims = [{"name": "gpu", "request": one} for one in self.uses] or [{"name": "gpu"}]
+        claims = [{"name": "gpu", "request": request} for request in self.uses] or [{"name": "gpu"}]
         command = ["/bin/sh", "-c", self.script]
         own = {"restartPolicy": self.restart} if self.restart else {}
         return {"name": self.name, "image": vgpu_node.IMAGE, "command": command, "resources": {"claims": claims}, **own}
@@ -89,8 +89,8 @@ def pod(used: Mapping[str, str], *boxes: Box, init: tuple[Box, ...] = (), restar
     spec: dict[str, Any] = {
         "restartPolicy": restart,
         "terminationGracePeriodSeconds": 0,
-        "initContainers": [one.document() for one in init],
-        "containers": [one.document() for one in boxes or (Box(),)],
+        "initContainers": [box.document() for box in init],
+        "containers": [box.document() for box in boxes or (Box(),)],
         "resourceClaims": [{"name": "gpu", **used}],
     }
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": f"v-{uuid.uuid4().hex[:8]}"}, "spec": spec}
@@ -142,7 +142,7 @@ class Namespace:
 
     def pods(self) -> dict[str, Object]:
         """All pods by name."""
-        return {one["metadata"]["name"]: one for one in self.vgpu.cluster.api.get(PODS)["items"]}
+        return {pod["metadata"]["name"]: pod for pod in self.vgpu.cluster.api.get(PODS)["items"]}
 
     def pod(self, name: str) -> Object:
         return self.vgpu.cluster.api.get(f"{PODS}/{name}")
@@ -180,7 +180,7 @@ class Namespace:
         Raises:
             AssertionError: it failed; with what it wrote.
         """
-        (status,) = [one for one in self.pod(name)["status"]["containerStatuses"] if one["name"] == container]
+        (status,) = [status for status in self.pod(name)["status"]["containerStatuses"] if status["name"] == container]
         container_id = status["containerID"].partition("://")[2]
         return asyncio.run(_run(self.vgpu.cluster.containerd.socket, container_id, *command))
 
@@ -215,7 +215,9 @@ class Namespace:
     def processes(self, name: str) -> list[int]:
         """The host PIDs of the pod's containers, ascending."""
         cgroup = self.vgpu.cluster.machine.settings.cgroup
-        return sorted(pid for one in container_ids(self.pod(name)) for pid in cgroups.container_processes(cgroup, one))
+        return sorted(
+            pid for container_id in container_ids(self.pod(name)) for pid in cgroups.container_processes(cgroup, container_id)
+        )
 
     def partition(self, name: str, container: str = "main") -> Path:
         """The host's directory of a container's private state."""
@@ -280,11 +282,11 @@ def opened(vgpu: VgpuCluster) -> Iterator[Namespace]:
 def slices_in(limits: Object) -> dict[int, Slice]:
     """By the GPU's index, from what `read-limits` said."""
     return {
-        one["index"]: Slice(
-            memory_bytes=one["total_memory"] if one["memory_limit"] else None,
-            cores_percent=one["hard_core"] if one["core_limit"] else None,
+        device["index"]: Slice(
+            memory_bytes=device["total_memory"] if device["memory_limit"] else None,
+            cores_percent=device["hard_core"] if device["core_limit"] else None,
         )
-        for one in limits["devices"]
+        for device in limits["devices"]
     }
 
 
@@ -296,11 +298,11 @@ async def _run(socket: Path, container_id: str, *command: str) -> str:
 def _runs(found: Object) -> bool:
     status = found["status"]
     containers = status.get("containerStatuses") or []
-    return status.get("phase") == "Running" and all("running" in one["state"] for one in containers)
+    return status.get("phase") == "Running" and all("running" in status["state"] for status in containers)
 
 
 def delete_pods_and_templates(cluster: Cluster) -> None:
     """Deletes them without a grace period."""
     for collection in (PODS, TEMPLATES):
-        for one in cluster.api.get(collection)["items"]:
-            cluster.api.delete(f"{collection}/{one['metadata']['name']}", grace_s=0)
+        for item in cluster.api.get(collection)["items"]:
+            cluster.api.delete(f"{collection}/{item['metadata']['name']}", grace_s=0)

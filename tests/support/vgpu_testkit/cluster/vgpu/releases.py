@@ -99,11 +99,11 @@ def written_by_webhook(cluster: Cluster) -> Object:
     The generation would also reveal a field that was removed and that the webhook restored.
     """
     configuration = cluster.api.wait_for(
-        VALIDATING, lambda found: all("caBundle" in one["clientConfig"] for one in found["webhooks"]), timeout_s=120
+        VALIDATING, lambda found: all("caBundle" in entry["clientConfig"] for entry in found["webhooks"]), timeout_s=120
     )
     return {
         "generation": configuration["metadata"]["generation"],
-        "clients": {one["name"]: one["clientConfig"] for one in configuration["webhooks"]},
+        "clients": {entry["name"]: entry["clientConfig"] for entry in configuration["webhooks"]},
         "certificate": cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}/secrets/vgpu-webhook")["data"],
     }
 

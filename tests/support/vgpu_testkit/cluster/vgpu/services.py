@@ -72,7 +72,7 @@ class VgpuCluster:
         try:
             wait_until(lambda: self.devices() == expected, "the node's devices are published as they were")
         except NotSettled as failure:
-            before, now = (yaml.safe_dump(some).splitlines() for some in (expected, self.devices()))
+            before, now = (yaml.safe_dump(devices).splitlines() for devices in (expected, self.devices()))
             failure.add_note("\n".join(unified_diff(before, now, "expected", "published", lineterm="")))
             raise
 
@@ -93,7 +93,7 @@ class VgpuCluster:
     def leftovers(self) -> list[str]:
         """What of claims is on the node: directories, CDI files, bindings, claims that dra-plugin knows."""
         held = asyncio.run(self.stack.dra.debug("partitions"))
-        return [*vgpu_node.leftovers(self.stack), *self.claims(), *(one["partition"] for one in held)]
+        return [*vgpu_node.leftovers(self.stack), *self.claims(), *(entry["partition"] for entry in held)]
 
     def claims(self) -> list[str]:
         """The uids of the claims that dra-plugin has prepared."""
@@ -102,7 +102,7 @@ class VgpuCluster:
     def modes(self) -> dict[str, str]:
         """By claim uid: "lazy", or why its partitions were made at Prepare, as dra-plugin has it."""
         prepared = asyncio.run(self.stack.dra.debug("claims"))
-        return {uid: one.get("eager_reason", one["mode"]) for uid, one in prepared.items()}
+        return {uid: claim.get("eager_reason", claim["mode"]) for uid, claim in prepared.items()}
 
     def eager_claims(self) -> dict[str, int]:
         """How many claims dra-plugin counts whose partitions were made at Prepare, by the reasons that there are."""
@@ -121,7 +121,7 @@ class VgpuCluster:
 
     def kill(self, name: str) -> None:
         """SIGKILL to a service of ours or a component of the cluster; nothing starts it again by this."""
-        daemon = next((one for one in self.stack.daemons if one.name == name), None)
+        daemon = next((daemon for daemon in self.stack.daemons if daemon.name == name), None)
         if daemon is None:
             self.cluster.kill(name)
         else:
@@ -144,7 +144,7 @@ class VgpuCluster:
         return [event for event in self.cluster.audit_events() if event["user"]["username"] == account.USER]
 
     def denied_writes(self) -> list[str]:
-        """Which writes of dra-plugin the policies of base/admission.yaml have refused so far. There must be none."""
+        """Returns dra-plugin's writes that the policies of base/admission.yaml have denied so far. There must be none."""
         ours = (event for event in self.writes() if event.get("userAgent") == COMPONENT)
         answers = [event.get("responseStatus", {}).get("message", "") for event in ours]
         return [answer for answer in answers if "ValidatingAdmissionPolicy" in answer]
@@ -164,8 +164,8 @@ class VgpuCluster:
 
     def _vgpus(self) -> int:
         """Shares are tainted until dra-plugin has noticed a library that was installed after its start."""
-        shares = [one for one in self.devices() if one["name"].startswith("vgpu-")]
-        return sum(all(taint["key"] != _NO_LIBRARY for taint in one.get("taints", [])) for one in shares)
+        shares = [device for device in self.devices() if device["name"].startswith("vgpu-")]
+        return sum(all(taint["key"] != _NO_LIBRARY for taint in share.get("taints", [])) for share in shares)
 
     def _is_synchronized(self) -> bool:
         with suppress(OSError):

@@ -45,12 +45,12 @@ WHOLE = ("whole gpu", "whole gpu by extended resource")
 
 @contextmanager
 def named_classes(vgpu: VgpuCluster) -> Iterator[None]:
-    """In the block pods can ask for a vGPU and for a whole GPU by name, without a claim."""
+    """In the block pods can request a vGPU and a whole GPU by name, without a claim."""
     api, names = vgpu.cluster.api, {"vgpu-manager": _VGPU, "gpu-manager": _GPU}
-    for one in yaml.safe_load_all((_DEPLOY / "base/deviceclasses.yaml").read_text()):
-        if name := names.get(one["metadata"]["name"]):
-            spec = one["spec"] | {"extendedResourceName": name}
-            api.create(_CLASSES, {"metadata": {"name": f"named-{one['metadata']['name']}"}, "spec": spec})
+    for device_class in yaml.safe_load_all((_DEPLOY / "base/deviceclasses.yaml").read_text()):
+        if name := names.get(device_class["metadata"]["name"]):
+            spec = device_class["spec"] | {"extendedResourceName": name}
+            api.create(_CLASSES, {"metadata": {"name": f"named-{device_class['metadata']['name']}"}, "spec": spec})
     try:
         yield
     finally:
@@ -62,7 +62,7 @@ def named_classes(vgpu: VgpuCluster) -> Iterator[None]:
 def running_shapes(namespace: Namespace, *, registers: bool) -> Iterator[dict[str, str]]:
     """The names of running pods by their shape; their processes register where they are to. They go with the namespace."""
     stay, turn = (STAY, SCRIPT + "true") if registers else (f"read-limits && {SLEEP}", "read-limits")
-    one, both = namespace.template(claim_spec(_A)), namespace.template(claim_spec(_A, _B, distinct="uuid"))
+    single, both = namespace.template(claim_spec(_A)), namespace.template(claim_spec(_A, _B, distinct="uuid"))
     whole = namespace.template(claim_spec({"name": "gpu", "exactly": {"deviceClassName": "gpu-manager"}}))
     warm = Box(name="warm", uses=("a",), script=turn)
     watch = Box(name="watch", uses=("a",), script=stay, restart="Always")
@@ -71,10 +71,10 @@ def running_shapes(namespace: Namespace, *, registers: bool) -> Iterator[dict[st
         "whole gpu": pod(whole, Box(script=SLEEP)),
         "whole gpu by extended resource": _by_resource(_GPU, SLEEP),
         "extended resource": _by_resource(_VGPU, stay),
-        "one request": pod(one, Box(script=stay)),
+        "one request": pod(single, Box(script=stay)),
         "two requests": pod(both, Box(uses=("a", "b"), script=stay)),
         "two requests on one gpu": pod(namespace.template(claim_spec(_A, _B, same="uuid")), Box(script=stay)),
-        "init, then app": pod(one, Box(uses=("a",), script=stay), init=(warm,)),
+        "init, then app": pod(single, Box(uses=("a",), script=stay), init=(warm,)),
         "sidecar and app": pod(both, Box(uses=("b",), script=stay), init=(watch,)),
     }
     with named_classes(namespace.vgpu):
@@ -91,7 +91,7 @@ def seen(namespace: Namespace, names: dict[str, str], *, registers: bool) -> dic
 
 def limits(shown: Object) -> list[Slice]:
     """What the container may use of each of its GPUs, the least first."""
-    return sorted(slices_in(shown).values(), key=lambda one: one.memory_bytes or 0)
+    return sorted(slices_in(shown).values(), key=lambda share: share.memory_bytes or 0)
 
 
 def modes(namespace: Namespace, names: dict[str, str]) -> dict[str, str]:

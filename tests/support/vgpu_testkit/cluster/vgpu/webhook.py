@@ -141,10 +141,12 @@ def _is_ready(cluster: Cluster, process: subprocess.Popen[bytes], probes: str, l
 def _asked(cluster: Cluster, turns: Sequence[str], manifests: Sequence[Path] = _MANIFESTS) -> Iterator[None]:
     """In the block, the API server asks each webhook about the objects for which its expression is true."""
     documents = [document for path in manifests for document in yaml.safe_load_all(path.read_text())]
-    documents = [one for one in documents if one["kind"] in _COLLECTIONS]
+    documents = [document for document in documents if document["kind"] in _COLLECTIONS]
     try:
         for document in documents:
-            entries = [_entry(cluster, one, number, turn) for number, turn in enumerate(turns) for one in document["webhooks"]]
+            entries = [
+                _entry(cluster, webhook, number, turn) for number, turn in enumerate(turns) for webhook in document["webhooks"]
+            ]
             cluster.api.create(_COLLECTIONS[document["kind"]], {**document, "webhooks": entries})
         # The API server learns each configuration, and then its paths, by a separate watch. So does each replica.
         for name in (f"asked-{number}" for number in range(len(turns))):
