@@ -73,4 +73,4 @@ async def test_quarantined_claim_blocks_no_gpu(bench: DraBench) -> None:
     (bench.claim_dir(DCGM) / "claim.json").write_text("{")
     await bench.start()
 
-    assert [one.device_name for one in await bench.prepare(half_a_gpu())] == ["vgpu-5"]
+    assert [device.device_name for device in await bench.prepare(half_a_gpu())] == ["vgpu-5"]

@@ -1,4 +1,4 @@
-"""Claims for shares, whole GPUs and MIG devices at a real dra-plugin: what kubelet gets, and what is refused or waits."""
+"""Claims for shares, whole GPUs and MIG devices at a real dra-plugin: what kubelet gets, and what is rejected or waits."""
 
 from __future__ import annotations
 
@@ -126,7 +126,7 @@ def claim(name: str, number: int, *shares: Share) -> Manifest:
     return Manifest(name=name, uid=f"{number:08d}-8f0a-4f57-9d0e-6a6d1b2c7e10", shares=shares)
 
 
-async def test_gpu_that_another_claim_uses_is_refused_after_a_while_naming_it(bench: DraBench) -> None:
+async def test_gpu_that_another_claim_uses_is_rejected_after_a_wait_naming_that_claim(bench: DraBench) -> None:
     """All claims come in one call. Each waits for itself, so the call takes no longer than one of them."""
     bench.node.partition_gpu(GPU_3, (19, 2))
     holders = (
@@ -165,7 +165,7 @@ async def test_gpu_that_another_claim_uses_is_refused_after_a_while_naming_it(be
 
 
 async def test_claim_whose_device_is_just_being_given_up_is_held_until_it_is(bench: DraBench) -> None:
-    """kubelet asks for the next pod's claim before it has unprepared that of a pod that was deleted by force."""
+    """kubelet prepares the next pod's claim before it has unprepared that of a pod that was deleted by force."""
     old, new = claim("old", 1, whole("r", "gpu-2")), claim("new", 2, whole("r", "gpu-2"))
     old.write(bench.claims)
     bench.dra.timers[timers.PREPARE_HOLD] = timers.NEVER_S

@@ -27,7 +27,7 @@ from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import DRIVER, Container, DraBench, half_a_gpu
 from vgpu_testkit.zygote import timers
 
-# Manifests are looked through in the order of their names: what hangs is found last.
+# Manifests are searched in the order of their names: what hangs is found last.
 HELD = half_a_gpu("zz-held", device="vgpu-1", uid="11111111-0f8a-4f57-9d0e-6a6d1b2c7e10")
 FREE = half_a_gpu("free", device="vgpu-2", uid="22222222-0f8a-4f57-9d0e-6a6d1b2c7e10")
 CONTAINER = Container()
@@ -48,7 +48,7 @@ async def test_claim_is_prepared_while_another_manifest_cannot_be_read(bench: Dr
 
     async with asyncio.TaskGroup() as group:
         held = group.create_task(bench.prepare(HELD))
-        writer = await _writer_of(pipe)  # somebody reads it now, and goes on reading until the writer closes it
+        writer = await _writer_of(pipe)  # it has a reader now, which reads until the writer closes it
         await bench.prepare(FREE)
         await bench.unprepare(FREE)
         assert await get_info(bench) == DRIVER
@@ -75,7 +75,7 @@ async def test_claim_is_prepared_while_the_api_server_holds_another(bench: DraBe
     assert [device.device_name for device in held.result()] == ["vgpu-1"]
 
 
-async def test_api_server_that_is_away_or_has_no_such_claim_refuses_that_claim(bench: DraBench, tmp_path: Path) -> None:
+async def test_claim_is_rejected_if_the_api_server_is_unavailable_or_does_not_have_it(bench: DraBench, tmp_path: Path) -> None:
     bench.dra.timers |= dict.fromkeys(timers.PREPARE_RETRIES, timers.NEVER_S)  # no retry fits before the deadline
     async with _api_server({FREE.name: FREE}, holds="") as (address, _):
         bench.dra.environment |= cluster_environment(tmp_path, address, node=NODE)
@@ -167,7 +167,7 @@ def _a_fifth(number: int) -> Manifest:
 
 
 async def _writer_of(pipe: Path) -> int:
-    """A descriptor to write to the pipe, as soon as somebody has opened it to read."""
+    """Returns a descriptor to write to the pipe, as soon as the pipe has a reader."""
     async with asyncio.timeout(PATIENCE_S):
         while True:
             try:
@@ -179,7 +179,7 @@ async def _writer_of(pipe: Path) -> int:
 
 
 class _Held(asyncio.Event):
-    """Set lets the held claim go; `is_waited_for` once somebody asked for it."""
+    """Releases the held claim when it is set. `is_waited_for` becomes true once the claim is requested."""
 
     is_waited_for = False
 

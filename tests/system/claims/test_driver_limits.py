@@ -75,7 +75,7 @@ async def test_each_container_has_its_own_share_and_the_pod_their_sum(bench, ker
 
     await start(bench, kernel, BESIDE, SIDE)
 
-    assert [kernel.limits(one)[GPU5] for one in (TRAIN.cgroup, SIDE.cgroup, POD)] == [8 * GIB, 2 * GIB, 10 * GIB]
+    assert [kernel.limits(cgroup)[GPU5] for cgroup in (TRAIN.cgroup, SIDE.cgroup, POD)] == [8 * GIB, 2 * GIB, 10 * GIB]
 
 
 async def test_oversubscribed_share_is_limited_to_its_resident_part(bench, kernel):

@@ -28,7 +28,9 @@ async def mig(bench: DraBench, native: Path) -> AsyncIterator[MigBench]:
 
 
 def recorded_uuids(mig: MigBench, claim: Manifest) -> list[str]:
-    return [one["mig_uuid"] for one in json.loads((mig.bench.claim_dir(claim) / "claim.json").read_text())["payload"]["results"]]
+    return [
+        result["mig_uuid"] for result in json.loads((mig.bench.claim_dir(claim) / "claim.json").read_text())["payload"]["results"]
+    ]
 
 
 async def test_prepare_creates_the_instances_and_unprepare_destroys_them(mig: MigBench) -> None:
@@ -38,9 +40,9 @@ async def test_prepare_creates_the_instances_and_unprepare_destroys_them(mig: Mi
 
     devices = await mig.bench.prepare(claim)
 
-    assert [one.device_name for one in devices] == mig.devices() == mig.reachable(claim) == [ONE, THREE]
+    assert [device.device_name for device in devices] == mig.devices() == mig.reachable(claim) == [ONE, THREE]
     instances = mig.driver.instances()
-    assert recorded_uuids(mig, claim) == [one.uuid for one in instances]
+    assert recorded_uuids(mig, claim) == [instance.uuid for instance in instances]
     assert await mig.bench.prepare(claim) == devices
     assert mig.driver.instances() == instances
 
@@ -116,7 +118,7 @@ async def test_after_a_reboot_only_claims_that_kubelet_prepares_get_an_instance(
     await mig.start()
     assert await mig.bench.prepare(wanted) == devices
     assert mig.devices() == mig.reachable(wanted) == [ONE]
-    assert before != recorded_uuids(mig, wanted) == [one.uuid for one in mig.driver.instances()]
+    assert before != recorded_uuids(mig, wanted) == [instance.uuid for instance in mig.driver.instances()]
     assert (await mig.unprepare(gone), mig.devices()) == ("", [ONE])
 
 
@@ -130,7 +132,9 @@ async def test_after_a_gpu_reset_the_instance_returns_without_kubelet(mig: MigBe
     mig.driver.reset(GPU, keeps_uuids=keeps_uuids)
 
     async def is_restored() -> bool:
-        return mig.reachable(claim) == [ONE, THREE] and recorded_uuids(mig, claim) == [one.uuid for one in mig.driver.instances()]
+        return mig.reachable(claim) == [ONE, THREE] and recorded_uuids(mig, claim) == [
+            instance.uuid for instance in mig.driver.instances()
+        ]
 
     await polling.until(is_restored)
     assert mig.driver.instances(mig.gpus[1]) == untouched
@@ -195,7 +199,7 @@ async def test_claims_that_wait_for_a_hung_gpu_delay_no_share(mig: MigBench, ope
         return any('"started"' in text or '"stale"' in text for text in records)
 
     await polling.until(have_arrived)
-    assert [one.device_name for one in await mig.bench.prepare(half_a_gpu())] == ["vgpu-5"]
+    assert [device.device_name for device in await mig.bench.prepare(half_a_gpu())] == ["vgpu-5"]
     await mig.bench.ensure(half_a_gpu(), Container())
 
     mig.setup.process.send_signal(signal.SIGCONT)

@@ -96,7 +96,7 @@ async def test_feature_gate_publishes_the_hotplug_device_and_allows_attaching(be
 
     assert limit_gib(bench, own) == 4
     device = {"name": "hotplug", "allowMultipleAllocations": True, "attributes": {"type": {"string": "hotplug"}}}
-    await server.until(lambda: [device] in [one["spec"].get("devices") for one in server.slices])
+    await server.until(lambda: [device] in [resource_slice["spec"].get("devices") for resource_slice in server.slices])
 
 
 @pytest.mark.parametrize("users", [(), (PodManifest(name="two-workers-0", uid="99999999-0000-4000-8000-000000000000"),)])

@@ -107,7 +107,7 @@ async def test_mig_device_has_a_table_with_its_memory(containers: Containers) ->
     assert "|  0    9   0   0  |              0MiB /   9984MiB    | 16      0 |  1   0    1    0    1 |\n" in table
 
 
-async def test_query_prints_the_fields_in_the_order_asked_for(containers: Containers) -> None:
+async def test_query_prints_the_fields_in_the_requested_order(containers: Containers) -> None:
     fields = "name,uuid,memory.total,memory.used,memory.free,utilization.gpu,index,driver_version"
 
     assert await containers.smi("share", f"--query-gpu={fields}", "--format=csv") == (
@@ -117,7 +117,7 @@ async def test_query_prints_the_fields_in_the_order_asked_for(containers: Contai
     assert await containers.smi("all", "--query-gpu=index,memory.total", "--format=csv,noheader,nounits") == "0, 81559\n"
 
 
-async def test_container_without_a_gpu_has_no_devices_and_unknown_arguments_are_refused(containers: Containers) -> None:
+async def test_container_without_a_gpu_has_no_devices_and_unknown_arguments_are_rejected(containers: Containers) -> None:
     found = await containers.smi_without_gpu()
     refused = await containers.smi_without_gpu("topo", "-m")
 

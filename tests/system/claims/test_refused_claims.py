@@ -1,4 +1,4 @@
-"""Every refusal of Prepare names the claim, the field, the value found and the values allowed, and leaves nothing behind."""
+"""Every rejection of Prepare names the claim, the field, the value found and the values allowed, and leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def config(**fields: Any) -> Change:
 
 
 def asked(**capacity: str) -> Change:
-    """The claim's author asked for so much, whatever the scheduler has given."""
+    """The claim's author requested this much, whatever the scheduler has allocated."""
     request = {"name": "gpu", "exactly": {"deviceClassName": "vgpu-manager", "capacity": {"requests": capacity}}}
     return lambda doc: doc["spec"]["devices"].update(requests=[request])
 
@@ -137,7 +137,7 @@ REFUSED: tuple[tuple[str, Change, tuple[str, ...]], ...] = (
 
 
 @pytest.mark.parametrize(("change", "words"), [row[1:] for row in REFUSED], ids=[row[0] for row in REFUSED])
-async def test_allocation_that_cannot_be_given_is_refused_in_words(
+async def test_unsatisfiable_allocation_is_rejected_with_an_explanation(
     shared_bench: DraBench, change: Change, words: tuple[str, ...]
 ) -> None:
     document = half_a_gpu().document()
@@ -182,7 +182,7 @@ async def test_call_whose_claims_are_none_is_malformed(shared_bench: DraBench, m
     ],
     ids=["empty", "a name", "a path", "with a newline", "with NUL", "upper case", "over-long"],
 )
-async def test_claim_uid_that_is_none_is_refused_and_the_others_of_the_call_go_on(
+async def test_invalid_claim_uid_is_rejected_without_failing_the_other_claims_of_the_call(
     shared_bench: DraBench, uid: str, word: str
 ) -> None:
     good = half_a_gpu("good", uid="77777777-8f0a-4f57-9d0e-6a6d1b2c7e10")
@@ -201,13 +201,13 @@ async def test_claim_uid_that_is_none_is_refused_and_the_others_of_the_call_go_o
     assert "expected a lower-case UUID" in unprepared[uid]
 
 
-async def test_claim_that_no_manifest_has_is_refused(shared_bench: DraBench) -> None:
+async def test_claim_missing_from_all_manifests_is_rejected(shared_bench: DraBench) -> None:
     answer = (await shared_bench.answers(Claim(namespace="research", name="absent", uid=UID)))[UID]
 
     assert answer.error == f"no ResourceClaim research/absent in {shared_bench.claims} (--claims-from)"
 
 
-async def test_claim_that_is_prepared_with_other_devices_is_refused_and_kept(shared_bench: DraBench) -> None:
+async def test_claim_that_is_prepared_with_other_devices_is_rejected_and_kept(shared_bench: DraBench) -> None:
     before = Manifest(name="moved", uid="55555555-8f0a-4f57-9d0e-6a6d1b2c7e10", shares=(Share(request="r", device="vgpu-1"),))
     after = Manifest(name="moved", uid=before.uid, shares=(Share(request="r", device="vgpu-2"),))
     before.write(shared_bench.claims)
@@ -248,7 +248,7 @@ async def test_node_without_a_part_of_the_library_set_prepares_nothing(shared_be
     await shared_bench.until_trash_is_empty()
 
 
-async def test_gpu_without_a_device_node_is_refused_and_leaves_nothing(shared_bench: DraBench) -> None:
+async def test_gpu_without_a_device_node_is_rejected_and_leaves_nothing(shared_bench: DraBench) -> None:
     claim = half_a_gpu("node", device="vgpu-6", uid="66666666-8f0a-4f57-9d0e-6a6d1b2c7e10")
     claim.write(shared_bench.claims)
     (shared_bench.node.dev_root / "nvidia6").unlink()
@@ -278,7 +278,7 @@ async def test_prepare_waits_for_the_device_node_that_cuda_needs_and_readyz_name
     await shared_bench.until_trash_is_empty()
 
 
-async def test_manifest_that_is_no_yaml_is_named(shared_bench: DraBench) -> None:
+async def test_invalid_yaml_manifest_is_named(shared_bench: DraBench) -> None:
     (shared_bench.claims / "broken.yaml").write_text("{")
 
     answer = (await shared_bench.answers(Claim(namespace="research", name="absent", uid=UID)))[UID]

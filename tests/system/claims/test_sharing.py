@@ -49,7 +49,11 @@ class SharingNode:
     def state(self) -> tuple[dict[int, str], list[int], list[str]]:
         """The time slices that are not the default, the GPUs in exclusive mode, and the daemons."""
         slices = enumerate(map(MigDriver(self.bench.node).time_slice, H100))
-        return {gpu: one for gpu, one in slices if one != "Default"}, self.pod.inside.exclusive_gpus(), self.pod.daemons()
+        return (
+            {gpu: interval for gpu, interval in slices if interval != "Default"},
+            self.pod.inside.exclusive_gpus(),
+            self.pod.daemons(),
+        )
 
     async def start_components(self) -> None:
         self.setup.start()
@@ -91,10 +95,10 @@ async def test_prepare_applies_both_strategies_and_unprepare_undoes_them(node: S
         "50.0",
         "10G",
     ]
-    edits = {one["name"].removeprefix(f"{CLAIM.uid}-"): one["containerEdits"] for one in node.bench.cdi_devices(CLAIM)}
+    edits = {device["name"].removeprefix(f"{CLAIM.uid}-"): device["containerEdits"] for device in node.bench.cdi_devices(CLAIM)}
     mps_mounts = {
-        name: {mount["containerPath"]: mount["hostPath"] for mount in one["mounts"] if "/mps/" in mount["hostPath"]}
-        for name, one in edits.items()
+        name: {mount["containerPath"]: mount["hostPath"] for mount in edit["mounts"] if "/mps/" in mount["hostPath"]}
+        for name, edit in edits.items()
     }
     assert mps_mounts == {
         "sliced-gpu-1": {},

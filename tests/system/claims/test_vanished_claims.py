@@ -84,7 +84,7 @@ async def test_claim_of_a_container_that_runs_is_left_and_said_so(bench: DraBenc
     assert await known(bench) == {VANISHED.uid, KEPT.uid}
 
 
-async def test_quarantined_claim_that_vanished_is_told_apart_by_its_name(bench: DraBench, server: ApiServer) -> None:
+async def test_quarantined_claim_that_vanished_is_identified_by_its_name(bench: DraBench, server: ApiServer) -> None:
     bench.dra.kill()
     record = bench.claim_dir(VANISHED) / "claim.json"
     record.write_text(record.read_text().replace('"sha256": "', '"sha256": "0'))
