@@ -14,7 +14,7 @@ pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
 def put(server: ApiServer, name: str, *results: dict[str, Any]) -> None:
-    ours = [{"driver": "manager.nvidia.com", "pool": "node-a", "request": "gpu", **one} for one in results]
+    ours = [{"driver": "manager.nvidia.com", "pool": "node-a", "request": "gpu", **result} for result in results]
     status = {"allocation": {"devices": {"results": ours}}} if results else {}
     server.put("resourceclaims", {"metadata": {"namespace": "team", "name": name}, "spec": {}, "status": status})
 

@@ -47,7 +47,7 @@ def test_host_may_see_the_driver_elsewhere() -> None:
     assert (config.paths.driver_root, config.paths.host_driver_root) == (Path("/driver"), Path("/run/nvidia/driver"))
 
 
-def test_a_gpu_is_given_away_as_it_is_unless_the_operator_says_otherwise() -> None:
+def test_gpu_is_published_at_its_real_size_by_default() -> None:
     config = parse_config([], {})
 
     assert (config.offer, config.rules.ratios) == (PublishRules(needs_nri=False), Ratios())
@@ -55,7 +55,7 @@ def test_a_gpu_is_given_away_as_it_is_unless_the_operator_says_otherwise() -> No
 
 
 @pytest.mark.parametrize("option", ["--gpus", "--device-plugin-gpus"])
-def test_the_operator_says_who_offers_which_gpus(option: str) -> None:
+def test_operator_chooses_which_service_advertises_each_gpu(option: str) -> None:
     with pytest.raises(BadUsage, match=rf"^{option} is '0-3'; expected all"):
         parse_config([f"{option}=0-3"], {})
 
@@ -77,7 +77,7 @@ def test_claims_have_a_compute_limit_unless_the_operator_allows_none() -> None:
     )
 
 
-def test_operators_say_how_often_gpus_are_looked_at_and_which_xids_count() -> None:
+def test_operator_sets_the_poll_interval_and_the_xids_that_count() -> None:
     config = parse_config(["--gpu-poll=2.5", "--additional-xids-to-ignore=94, 95"], {"DP_DISABLE_HEALTHCHECKS": "79"})
 
     assert (config.gpu_poll_s, parse_config([], {}).gpu_poll_s) == (2.5, 10)
@@ -154,7 +154,7 @@ def test_a_node_without_a_given_name_is_the_host_in_lower_case(monkeypatch: pyte
 
 
 @pytest.mark.parametrize("name", ["Node-A", "a/b", "..", "a,spec.driver=x", "a b", "-a", "x" * 254])
-def test_a_name_that_no_node_can_have_is_refused(name: str) -> None:
+def test_invalid_node_name_is_rejected(name: str) -> None:
     with pytest.raises(BadUsage, match=r"node name is .*\(--node-name\)"):
         parse_config([f"--node-name={name}"], {})
 

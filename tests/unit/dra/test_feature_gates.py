@@ -1,4 +1,4 @@
-"""Which features are on: upstream's names, Kubernetes' form, and every fault of what was asked for in one message."""
+"""Which features are on: upstream's names, Kubernetes' form, and every fault of what was requested in one message."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def test_gates_are_read_as_kubernetes_reads_them_and_the_last_entry_of_a_name_co
         ),
     ],
 )
-def test_what_cannot_be_is_refused_with_its_reason(text: str, words: str) -> None:
+def test_invalid_feature_gates_are_rejected_with_the_reason(text: str, words: str) -> None:
     with pytest.raises(MalformedInput) as refusal:
         parse_feature_gates(text)
 
@@ -106,7 +106,7 @@ def test_nvidias_sharing_gates_are_accepted_and_change_no_rule(gate: str) -> Non
     assert (enabled.gates.states()[gate], enabled.offer, enabled.rules) == (True, default.offer, default.rules)
 
 
-def test_no_gate_that_is_not_built_is_offered_as_a_cure() -> None:
+def test_unimplemented_feature_gate_is_never_suggested_as_a_remedy() -> None:
     with pytest.raises(MalformedInput) as refusal:
         parse_feature_gates("VGPUSupport=false,DeviceMetadata=true,PassthroughSupport=true")
 

@@ -61,7 +61,7 @@ async def test_receiver_that_has_ended_is_none(short_dir: Path) -> None:
         task.cancel()
 
 
-def test_socket_that_somebody_has_replaced_is_not_taken_over(short_dir: Path) -> None:
+def test_replaced_socket_is_not_taken_over(short_dir: Path) -> None:
     place = short_dir / "claims.sock"
     left = InheritableSockets()
     left.publish(place, mode=0o600).close()

@@ -218,7 +218,7 @@ def test_no_symbolic_link_is_followed(labeling: Host, tmp_path: Path, link: str)
     labeling.preconditions.labels.restore()
     labeling.preconditions.labels.ensure_partition(labeling.manager / PARTITION)
 
-    assert {labeling.labels[one] for one in (tmp_path / "outside", *outside, *(file.parent for file in outside))} == {ETC}
+    assert {labeling.labels[path] for path in (tmp_path / "outside", *outside, *(file.parent for file in outside))} == {ETC}
 
 
 def test_check_of_the_library_labels_it_but_does_not_walk_the_claims(labeling: Host) -> None:

@@ -1,7 +1,7 @@
-"""Every sentence with which dra-plugin refuses a claim or a container, as the author of the pod reads it in an Event.
+"""Every message with which dra-plugin rejects a claim or a container, as the author of the pod reads it in an Event.
 
 The author can change the pod and the claim, delete them, or ask the operator of the cluster. They cannot set an option of ours.
-Each row makes our code refuse. A refusal of these modules without a row fails the last test.
+Each row triggers one rejection. A rejection of these modules without a row fails the last test.
 
 What the operator reads when a service does not start is in test_config, test_feature_gates and tests/system/restarts.
 """
@@ -206,7 +206,7 @@ def mounting(destination: str, *, source: str = "/srv", option: str = "rw") -> R
 
 
 def holding_back(holder: Binding, *, is_live: bool = True, may_evict: bool = True) -> Refuse:
-    """Asks for a request that another container holds."""
+    """Tries to take a request that another container holds."""
     name = PartitionName(f"{holder.pod.uid}_{holder.container}")
     granted = GrantedShares(record=RECORD, results=(TRAINER,))
     held = ClaimHolders(granted=granted, bindings={name: holder}, live=frozenset({name} if is_live else ()))
@@ -243,7 +243,7 @@ LIMIT_OF_SECOND_GPU = {"defaultPerDevicePinnedMemoryLimit": {"1": "1Gi"}}
 IN_MIG_MODE = replace(INVENTORY, gpus=(replace(h100(5), is_mig=True),))
 IN_LAST_PLACE = replace(INVENTORY, gpus=(replace(h100(5), index=16),))
 
-# What the scheduler gave, and what the claim asks for. Each begins with the name of the claim.
+# What the scheduler allocated, and what the claim requests. Each begins with the name of the claim.
 CLAIMS: Mapping[str, tuple[Refuse, str]] = {
     "memory without a unit": (
         preparing(replace(SHARE, memory_bytes=256 << 20, asked_memory=Decimal(8192))),
@@ -530,7 +530,9 @@ CONTAINERS: Mapping[str, tuple[Refuse, str]] = {
     ),
     "a memory-only claim beside another": (
         lambda: assigners.assigner_among(
-            POD, FACTS.name, [GrantedShares(record=replace(RECORD, enforcement=one), results=()) for one in Enforcement][:2]
+            POD,
+            FACTS.name,
+            [GrantedShares(record=replace(RECORD, enforcement=enforcement), results=()) for enforcement in Enforcement][:2],
         ),
         f"mixes memory-only shares with others: {CLAIM}, {CLAIM}; use one class for all of them",
     ),
@@ -626,7 +628,7 @@ def refused(refuse: Refuse) -> VgpuError:
 
 
 @pytest.mark.parametrize("situation", ROWS)
-def test_refusal_tells_the_author_of_the_pod_what_to_do(situation: str) -> None:
+def test_rejection_tells_the_author_of_the_pod_what_to_do(situation: str) -> None:
     refuse, who, sentence = ROWS[situation]
 
     said = str(refused(refuse))
@@ -646,14 +648,14 @@ _REFUSAL = re.compile(r"type\(exc\)|(?!ValueError|AssertionError)[A-Z]")
 
 
 def _raises(module: ModuleType) -> Iterator[range]:
-    """The lines of each statement that raises a refusal."""
+    """Yields the lines of each statement that raises a rejection."""
     for node in ast.walk(ast.parse(inspect.getsource(module))):
         if isinstance(node, ast.Raise) and node.exc is not None and _REFUSAL.match(ast.unparse(node.exc)):
             yield range(node.lineno, (node.end_lineno or node.lineno) + 1)
 
 
 def _places(refusal: BaseException | None) -> Iterable[tuple[str, int]]:
-    """Where a refusal was raised, and the one that caused it."""
+    """Returns where a rejection was raised, and where its cause was."""
     while refusal is not None:
         traceback = refusal.__traceback__
         while traceback is not None:
@@ -662,7 +664,7 @@ def _places(refusal: BaseException | None) -> Iterable[tuple[str, int]]:
         refusal = refusal.__cause__
 
 
-def test_every_refusal_of_these_modules_has_a_row() -> None:
+def test_every_rejection_of_these_modules_has_a_row() -> None:
     raised = {place for refuse, _, _ in ROWS.values() for place in _places(refused(refuse))}
 
     missing = [

@@ -27,7 +27,7 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class ApiServer:
-    """Answers one GET and refuses everything else; `answer` may be replaced."""
+    """Answers one GET and rejects everything else; `answer` may be replaced."""
 
     def __init__(self) -> None:
         self.answer: Handler = self._claim
@@ -49,7 +49,7 @@ class ApiServer:
 
 
 def status(code: int, reason: str) -> web.Response:
-    """A refusal as the API server words it."""
+    """Returns an error response in the API server's format."""
     body = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": reason, "code": code}
     return web.Response(status=code, body=json.dumps(body), content_type="application/json")
 
@@ -104,7 +104,7 @@ async def test_claims_that_are_read_at_once_share_one_client(api: ApiServer, cla
     assert [read.result() for read in reads] == [OBJECT] * 8
 
 
-async def test_claim_that_does_not_exist_is_refused_for_good(claims: ApiClaims) -> None:
+async def test_missing_claim_is_rejected_permanently(claims: ApiClaims) -> None:
     with pytest.raises(PreconditionFailed) as refused:
         await claims.fetch(ClaimRef(namespace="research", name="none", uid=CLAIM_UID))
 
@@ -118,9 +118,7 @@ async def test_claim_that_does_not_exist_is_refused_for_good(claims: ApiClaims) 
         (500, "InternalError", f"API server failed to serve GET {ROUTE}: 500 "),
     ],
 )
-async def test_refusal_of_the_server_is_asked_again(
-    api: ApiServer, claims: ApiClaims, code: int, reason: str, words: str
-) -> None:
+async def test_server_error_is_retryable(api: ApiServer, claims: ApiClaims, code: int, reason: str, words: str) -> None:
     async def refuse(_: web.Request) -> web.StreamResponse:
         return status(code, reason)
 
@@ -129,7 +127,7 @@ async def test_refusal_of_the_server_is_asked_again(
     assert (await refusal(claims)).startswith(words)
 
 
-async def test_refusal_that_only_people_can_change_is_refused_for_good(api: ApiServer, claims: ApiClaims) -> None:
+async def test_error_that_needs_an_operator_is_permanent(api: ApiServer, claims: ApiClaims) -> None:
     async def refuse(_: web.Request) -> web.StreamResponse:
         return status(422, "Invalid")
 
@@ -140,7 +138,7 @@ async def test_refusal_that_only_people_can_change_is_refused_for_good(api: ApiS
 
 
 @pytest.mark.parametrize("code", [401, 403])
-async def test_api_server_that_does_not_know_us_yet_is_asked_again(api: ApiServer, claims: ApiClaims, code: int) -> None:
+async def test_api_server_that_does_not_know_us_yet_is_retryable(api: ApiServer, claims: ApiClaims, code: int) -> None:
     async def forbid(_: web.Request) -> web.StreamResponse:
         return status(code, "Forbidden")
 
@@ -149,7 +147,7 @@ async def test_api_server_that_does_not_know_us_yet_is_asked_again(api: ApiServe
     assert (await refusal(claims)).startswith(f"API server rejected ResourceClaim research/two-workers: {code} ")
 
 
-async def test_connection_that_breaks_is_asked_again(api: ApiServer, claims: ApiClaims) -> None:
+async def test_broken_connection_is_retryable(api: ApiServer, claims: ApiClaims) -> None:
     async def hang_up(request: web.Request) -> web.StreamResponse:
         assert request.transport is not None
         request.transport.abort()
@@ -160,7 +158,7 @@ async def test_connection_that_breaks_is_asked_again(api: ApiServer, claims: Api
     assert (await refusal(claims)).startswith("API server unreachable: ")
 
 
-async def test_answer_that_is_cut_off_is_asked_again(api: ApiServer, claims: ApiClaims) -> None:
+async def test_truncated_response_is_retryable(api: ApiServer, claims: ApiClaims) -> None:
     async def cut_off(request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": "application/json", "Content-Length": "1000"})
         await response.prepare(request)
@@ -175,7 +173,7 @@ async def test_answer_that_is_cut_off_is_asked_again(api: ApiServer, claims: Api
 
 
 @pytest.mark.parametrize("body", [b"not json", b"[]", b'"text"', b"null", b""])
-async def test_answer_that_is_no_object_is_asked_again(api: ApiServer, claims: ApiClaims, body: bytes) -> None:
+async def test_response_that_is_not_an_object_is_retryable(api: ApiServer, claims: ApiClaims, body: bytes) -> None:
     """A proxy between may answer anything."""
 
     async def nonsense(_: web.Request) -> web.StreamResponse:
@@ -186,7 +184,7 @@ async def test_answer_that_is_no_object_is_asked_again(api: ApiServer, claims: A
     assert f"the response to GET {ROUTE} is not " in await refusal(claims)
 
 
-async def test_server_that_is_away_is_asked_again(claims: ApiClaims, api: ApiServer, tmp_path: Path) -> None:
+async def test_unavailable_server_is_retryable(claims: ApiClaims, api: ApiServer, tmp_path: Path) -> None:
     unused = await asyncio.start_server(lambda _r, _w: None, "127.0.0.1", 0)
     port = unused.sockets[0].getsockname()[1]
     unused.close()

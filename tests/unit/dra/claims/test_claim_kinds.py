@@ -33,7 +33,7 @@ def edits(node: DraTree) -> list[dict[str, Any]]:
 
 
 def test_claim_without_a_share_needs_no_enforcement_library(node: DraTree) -> None:
-    """It has no poison mount either: its containers run while nri-plugin is away."""
+    """It has no poison mount either: its containers run while nri-plugin is unavailable."""
     node.enter_mig_mode()
     Path(node.agent.preload_list).unlink()
 
@@ -97,7 +97,7 @@ def test_unprepare_of_every_kind_leaves_nothing(node: DraTree) -> None:
         ),
     ],
 )
-def test_mig_device_without_its_nodes_is_refused_without_a_trace(node: DraTree, missing: str, reason: str) -> None:
+def test_mig_device_without_its_nodes_is_rejected_without_a_trace(node: DraTree, missing: str, reason: str) -> None:
     node.enter_mig_mode()
     (node.root / missing).unlink()
 
@@ -108,7 +108,7 @@ def test_mig_device_without_its_nodes_is_refused_without_a_trace(node: DraTree, 
     assert node.files() == []
 
 
-def test_cdi_file_of_a_mig_device_that_is_gone_is_not_written_anew(node: DraTree) -> None:
+def test_cdi_file_of_a_removed_mig_device_is_not_rewritten(node: DraTree) -> None:
     node.enter_mig_mode()
     prepare(node, SLICE)
     node.inventory = replace(node.inventory, gpus=tuple(replace(g, mig_devices=()) for g in node.inventory.gpus))
@@ -119,7 +119,7 @@ def test_cdi_file_of_a_mig_device_that_is_gone_is_not_written_anew(node: DraTree
     assert str(refusal.value) == (f"{WHO} request tester: MIG device {SLICE.mig_uuid} is no longer on GPU {SLICE.gpu_uuid}")
 
 
-def test_container_with_a_share_and_a_whole_gpu_of_its_claim_is_refused(node: DraTree) -> None:
+def test_container_with_a_share_and_a_whole_gpu_of_its_claim_is_rejected(node: DraTree) -> None:
     record = prepare(node, TRAINER, WHOLE)
     grant = replace(FACTS.grants[0], nonce=record.vgpus[0].grant.nonce)
 
@@ -162,7 +162,7 @@ def test_quarantined_claim_keeps_the_gpus_of_its_cdi_file_from_others(node: DraT
 
 
 def test_quarantined_claim_without_a_cdi_file_keeps_nothing_from_others(node: DraTree) -> None:
-    """Nobody knows its GPUs; to take all of them for used would cost the node for one file."""
+    """Its GPUs are unknown. Treating all of them as used would disable the node because of one file."""
     prepare(node, TRAINER)
     Path(node.agent.record(CLAIM_UID)).write_bytes(b"torn")
     for spec in node.cdi_dir.iterdir():

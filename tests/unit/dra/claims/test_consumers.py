@@ -99,7 +99,7 @@ async def test_pod_that_is_gone_or_ended_or_of_another_uid_does_not_count(server
 
 
 @pytest.mark.parametrize("doc", [{**reserved(), "status": {}}, {**reserved(), "status": None}, reserved()])
-async def test_claim_that_is_reserved_for_nobody_has_no_pods(consumers: ClaimConsumers, doc: dict[str, Any]) -> None:
+async def test_unreserved_claim_has_no_pods(consumers: ClaimConsumers, doc: dict[str, Any]) -> None:
     assert await consumers.pods_of(doc, CLAIM) == ()
 
 
@@ -140,7 +140,7 @@ async def test_pod_that_cannot_be_looked_up_is_not_taken_for_gone(
     assert str(refusal.value) == words
 
 
-async def test_refused_look_up_ends_the_others(server: ApiServer, consumers: ClaimConsumers) -> None:
+async def test_rejected_lookup_cancels_the_other_lookups(server: ApiServer, consumers: ClaimConsumers) -> None:
     server.fail_next("get pod", 500, times=256)
 
     with pytest.raises(NotReady):
@@ -149,7 +149,7 @@ async def test_refused_look_up_ends_the_others(server: ApiServer, consumers: Cla
     assert len(server.requests) <= 8
 
 
-async def test_malformed_pod_is_refused_naming_it(server: ApiServer, consumers: ClaimConsumers) -> None:
+async def test_malformed_pod_is_rejected_naming_it(server: ApiServer, consumers: ClaimConsumers) -> None:
     server.pods.put(pod("a", number=1, resourceClaimStatuses=[{}]))
 
     with pytest.raises(MalformedInput) as refusal:
@@ -158,7 +158,7 @@ async def test_malformed_pod_is_refused_naming_it(server: ApiServer, consumers: 
     assert str(refusal.value) == "pod research/a status.resourceClaimStatuses[0].name is missing"
 
 
-async def test_claim_with_a_malformed_consumer_is_refused(consumers: ClaimConsumers) -> None:
+async def test_claim_with_a_malformed_consumer_is_rejected(consumers: ClaimConsumers) -> None:
     doc = reserved(("a", 1))
     doc["status"]["reservedFor"][0]["uid"] = "../a"
 
@@ -167,7 +167,7 @@ async def test_claim_with_a_malformed_consumer_is_refused(consumers: ClaimConsum
 
 
 class Counting:
-    """A source that answers when eight are asked for at once, and knows how many were at most."""
+    """A source that answers when eight are requested at once, and knows how many were at most."""
 
     def __init__(self) -> None:
         self.most = 0
@@ -230,7 +230,7 @@ async def test_pod_that_may_stand_in_a_broken_file_is_not_taken_for_gone(tmp_pat
         ("containers", [], "spec.containers: Required value"),
     ],
 )
-async def test_stand_in_has_no_pod_that_an_api_server_refuses(server: ApiServer, field: str, value: Any, words: str) -> None:
+async def test_stand_in_has_no_pod_that_an_api_server_rejects(server: ApiServer, field: str, value: Any, words: str) -> None:
     document = pod("a", number=1)
     document["spec"][field] = value
 

@@ -79,7 +79,7 @@ def test_prepare_makes_a_partition_for_all_that_share_a_request(node: DraTree) -
     )
 
 
-def test_claim_of_a_pod_that_mounts_something_over_its_limits_is_refused_and_leaves_nothing(node: DraTree) -> None:
+def test_claim_of_a_pod_that_mounts_over_its_limits_is_rejected_and_leaves_nothing(node: DraTree) -> None:
     forged = Mount(destination="/etc/vgpu-manager/config/vgpu.config", source="", options=("rw",))
     assignment = assigned(EAGER, replace(TRAIN, mounts=(forged,)), WARM, SERVE)
 
@@ -158,7 +158,7 @@ def test_repeated_prepare_writes_nothing_whatever_the_node_is_like_by_then(node:
     assert node.snapshot() == before
 
 
-def test_partition_that_somebody_removed_is_made_again(node: DraTree) -> None:
+def test_removed_partition_is_recreated(node: DraTree) -> None:
     prepare(node)
     before = node.files()
     node.tree.discard_partition(CLAIM_UID, TRAIN_PARTITION.name)
@@ -169,7 +169,7 @@ def test_partition_that_somebody_removed_is_made_again(node: DraTree) -> None:
     assert node.claims.restore_spec(CLAIM_UID) is False
 
 
-def test_limits_follow_a_gpu_to_its_new_index_while_nobody_holds_them(node: DraTree) -> None:
+def test_limits_of_an_unheld_partition_follow_a_gpu_to_its_new_index(node: DraTree) -> None:
     record = prepare(node)
     node.inventory = replace(INVENTORY, gpus=(replace(h100(5), index=0), h100(1)))
     facts = shown(record, name="serve", runtime_id=RUNTIME_ID, requests=("server",))
@@ -213,10 +213,10 @@ def test_partition_that_is_made_again_keeps_its_holder(node: DraTree) -> None:
     assert sorted(limits(node, TRAIN_PARTITION.name).slots) == [5]
 
 
-# Refused
+# Rejected
 
 
-def test_pod_whose_containers_would_share_a_request_at_once_is_refused_without_a_trace(node: DraTree) -> None:
+def test_pod_whose_containers_would_share_a_request_concurrently_is_rejected_without_a_trace(node: DraTree) -> None:
     with pytest.raises(PreconditionFailed, match=r"(train and serve|serve and train)"):
         node.claims.prepare(
             ALLOCATION, asked_at_s=1000.0, assignment=assigned(EAGER, TRAIN, replace(SERVE, references=TRAIN.references))
@@ -227,7 +227,7 @@ def test_pod_whose_containers_would_share_a_request_at_once_is_refused_without_a
 
 
 @pytest.mark.parametrize("first", [EAGER, "lazy"])
-def test_container_of_two_claims_is_refused_whichever_is_prepared_last(node: DraTree, first: str) -> None:
+def test_container_of_two_claims_is_rejected_whichever_is_prepared_last(node: DraTree, first: str) -> None:
     train = consumer("train", "trainer", claims=("more",))
     node.claims.prepare(MORE_ALLOCATION, asked_at_s=1000.0, assignment=assigned(first, consumer("train", "server")))
 
@@ -253,7 +253,7 @@ def test_started_claim_is_undone_with_its_partitions(node: DraTree) -> None:
     assert node.files() == []
 
 
-def test_prepared_claim_is_taken_up_with_partitions_that_nobody_holds(node: DraTree) -> None:
+def test_prepared_claim_is_recovered_with_unheld_partitions(node: DraTree) -> None:
     record = prepare(node)
     before = node.files()
 
@@ -287,7 +287,7 @@ def test_after_a_reboot_partitions_stay_without_their_holders(node: DraTree) -> 
 # Unprepare
 
 
-def test_unprepare_waits_for_a_container_of_which_nobody_told(node: DraTree) -> None:
+def test_unprepare_waits_for_an_unreported_container(node: DraTree) -> None:
     prepare(node)
     node.run_container(RUNTIME_ID, POD, [41])
 

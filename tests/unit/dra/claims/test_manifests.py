@@ -52,7 +52,7 @@ def test_changed_file_is_read_again(tmp_path: Path) -> None:
     assert claims.fetch(CLAIM)["metadata"]["name"] == "two-workers"
 
 
-def test_claim_in_no_file_is_refused_naming_claim_and_directory(tmp_path: Path) -> None:
+def test_claim_in_no_file_is_rejected_naming_claim_and_directory(tmp_path: Path) -> None:
     (tmp_path / ".hidden.yaml").write_text(CLAIM_YAML)
     (tmp_path / "a.yaml.bak").write_text(CLAIM_YAML)
 
@@ -63,7 +63,7 @@ def test_claim_in_no_file_is_refused_naming_claim_and_directory(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("content", [b"a: [", b"\xff\xfe\x00", b"a: b: c"])
-def test_file_that_is_no_yaml_is_refused_naming_it(tmp_path: Path, content: bytes) -> None:
+def test_invalid_yaml_file_is_rejected_naming_it(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "a.yaml").write_bytes(content)
 
     with pytest.raises(MalformedInput, match=rf"^{tmp_path}/a\.yaml is not valid YAML: "):
@@ -77,7 +77,7 @@ def test_broken_file_does_not_keep_the_claims_of_the_others(tmp_path: Path) -> N
     assert ManifestClaims(tmp_path).fetch(CLAIM)["metadata"]["name"] == "two-workers"
 
 
-def test_file_that_is_too_large_is_refused(tmp_path: Path) -> None:
+def test_file_that_is_too_large_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_bytes(b"#" * ((1 << 20) + 1))
 
     with pytest.raises(MalformedInput) as refusal:
@@ -86,7 +86,7 @@ def test_file_that_is_too_large_is_refused(tmp_path: Path) -> None:
     assert str(refusal.value) == f"{tmp_path}/a.yaml has 1048577 bytes; the limit for a manifest is 1048576"
 
 
-def test_directory_that_cannot_be_read_is_refused_naming_it(tmp_path: Path) -> None:
+def test_directory_that_cannot_be_read_is_rejected_naming_it(tmp_path: Path) -> None:
     with pytest.raises(StorageFailed) as refusal:
         ManifestClaims(tmp_path / "none").fetch(CLAIM)
 

@@ -1,4 +1,4 @@
-"""The last guard: one GPU in one way, and never more of it than is given away, in whatever order claims come and go."""
+"""The last guard: a GPU is used in one mode and never beyond its published capacity, in any order of claims."""
 
 from __future__ import annotations
 
@@ -167,7 +167,7 @@ def test_what_fits_beside_each_other_is_free(wanted: list[PreparedResult], held:
         ),
     ],
 )
-def test_gpu_that_another_claim_uses_is_refused_naming_it(wanted: PreparedResult, held: PreparedResult, words: str) -> None:
+def test_gpu_that_another_claim_uses_is_rejected_naming_it(wanted: PreparedResult, held: PreparedResult, words: str) -> None:
     with pytest.raises(occupancy.DeviceInUse) as refusal:
         check(wanted, held=[held])
 
@@ -180,7 +180,7 @@ def test_results_of_one_claim_must_fit_beside_each_other_too(results: tuple[Prep
         check(*results)
 
 
-def test_oversubscribed_gpu_gives_away_its_ratio_and_no_more() -> None:
+def test_oversubscribed_gpu_is_allocated_up_to_its_ratio() -> None:
     ratios = Ratios(cores_percent=150, memory_percent=200)
 
     check(share(75, 70), held=[share(75, 70)], ratios=ratios)
@@ -259,7 +259,7 @@ def claims_of(node: DraTree, ledger: Ledger, *, clock: Callable[[], float] = lam
 
 
 def is_sound(records: Iterable[ClaimRecord]) -> bool:
-    """Whether no GPU is used in two ways, no device by two, and no more is given away than there is."""
+    """Returns whether no GPU is used in two modes, no device by two claims, and no capacity is exceeded."""
     by_gpu: dict[GpuUuid, list[PreparedResult]] = defaultdict(list)
     for record in records:
         for result in record.results:
@@ -282,7 +282,7 @@ def _is_sound_on_one(results: list[PreparedResult]) -> bool:
 
 
 @given(operations=OPERATIONS)
-def test_no_order_of_prepare_and_unprepare_gives_a_gpu_away_twice(
+def test_no_order_of_prepare_and_unprepare_allocates_a_gpu_twice(
     mig_node: DraTree, operations: list[tuple[ClaimRef, tuple[AllocatedResult, ...] | None]]
 ) -> None:
     ledger = Ledger()
@@ -298,13 +298,13 @@ def test_no_order_of_prepare_and_unprepare_gives_a_gpu_away_twice(
         try:
             claims.prepare(Allocation(claim=ref, results=results), asked_at_s=float("inf"))
         except VgpuError:
-            assert ledger.records == before  # a refused claim holds nothing, and takes nothing from those before it
+            assert ledger.records == before  # a rejected claim holds nothing, and takes nothing from those before it
         assert is_sound(ledger.records.values())
         assert all(r.state is ClaimState.PREPARED for r in ledger.records.values())
 
 
 @given(results=st.lists(allocated(), min_size=1, max_size=4))
-def test_claims_that_fit_are_never_refused(mig_node: DraTree, results: list[AllocatedResult]) -> None:
+def test_claims_that_fit_are_never_rejected(mig_node: DraTree, results: list[AllocatedResult]) -> None:
     """One claim after the other: the guard says no only where the sum would be unsound."""
     ledger = Ledger()
     claims = claims_of(mig_node, ledger)
@@ -326,7 +326,7 @@ def test_claims_that_fit_are_never_refused(mig_node: DraTree, results: list[Allo
 
 
 def test_one_of_two_claims_gets_the_last_of_a_gpu(node: DraTree) -> None:
-    """Many rounds of two threads at the same gate: one is refused naming the other, which has it."""
+    """Two threads race for many rounds. One is rejected, and the message names the winner."""
     first, second = (
         Allocation(
             claim=ref,
@@ -364,7 +364,7 @@ def _result() -> AllocatedResult:
 
 
 def _race(node: DraTree, *allocations: Allocation, rounds: int) -> list[tuple[str, str]]:
-    """Who won and whom the refusal of the other named, per round."""
+    """Returns, for each round, the winner and the claim that the loser's rejection named."""
     gate = threading.Barrier(2)
     others = {ClaimUid(f"others-{i}") for i in range(500)}
     for uid in others:  # a long look at those who look on

@@ -126,7 +126,7 @@ SWAPPED = replace(INVENTORY, gpus=tuple(replace(g, minor={1: 5, 5: 1}.get(g.mino
 
 
 @pytest.mark.parametrize(("inventory", "gpus"), [(REPLACED, [gpu_uuid(9), gpu_uuid(1)]), (SWAPPED, [gpu_uuid(1), gpu_uuid(5)])])
-def test_after_a_reboot_a_claim_is_prepared_anew_with_the_gpus_that_its_devices_are_now(
+def test_after_a_reboot_a_claim_is_prepared_again_with_the_current_gpus_of_its_devices(
     inventory: Inventory, gpus: list[GpuUuid]
 ) -> None:
     record = plan(FIRST, SECOND, existing=replace(RECORD, is_stale=True), inventory=inventory, is_being_deleted=True)
@@ -140,7 +140,7 @@ def test_after_a_reboot_a_claim_that_fits_keeps_its_grants() -> None:
     assert plan(FIRST, SECOND, existing=replace(RECORD, is_stale=True)) == RECORD
 
 
-def test_after_a_reboot_a_claim_is_prepared_anew_for_a_node_whose_library_finds_processes_in_another_way() -> None:
+def test_after_a_reboot_a_claim_is_prepared_again_if_the_process_tracking_mode_changed() -> None:
     node = NodeSnapshot(inventory=INVENTORY, ratios=RATIOS, boot_id=BOOT_ID, compatibility=CompatibilityMode.CGROUP_V2)
     allocation = Allocation(claim=CLAIM, results=(FIRST, SECOND))
 
@@ -150,7 +150,7 @@ def test_after_a_reboot_a_claim_is_prepared_anew_for_a_node_whose_library_finds_
     assert prepare.plan_prepare(allocation, existing=RECORD, node=node, mint=minting()) is RECORD
 
 
-def test_a_mig_device_that_was_made_anew_has_another_uuid_and_the_claim_keeps_its_place() -> None:
+def test_recreated_mig_device_has_a_new_uuid_and_the_claim_keeps_its_placement() -> None:
     existing = plan(MIG_DEVICE, inventory=MIG_INVENTORY)
     anew = replace(MIG, uuid=MigUuid("MIG-99999999-7d0c-4d58-9c1a-000000000003"))
     gpu = replace(MIG_INVENTORY.gpus[3], mig_devices=(anew,))
@@ -168,13 +168,13 @@ def test_interrupted_claim_goes_on_under_the_same_grants() -> None:
     assert plan(FIRST, SECOND, existing=started) is started
 
 
-def test_interrupted_claim_with_other_devices_starts_anew() -> None:
+def test_interrupted_claim_with_other_devices_is_prepared_from_scratch() -> None:
     started = replace(RECORD, state=ClaimState.STARTED)
 
     assert [r.device for r in plan(SECOND, existing=started).results] == ["vgpu-1"]
 
 
-def test_prepared_claim_with_another_allocation_is_refused() -> None:
+def test_prepared_claim_with_another_allocation_is_rejected() -> None:
     with pytest.raises(PreconditionFailed) as refusal:
         plan(FIRST, replace(SECOND, device=DeviceName("vgpu-2")), existing=RECORD)
 
@@ -189,7 +189,7 @@ def test_prepared_claim_with_another_allocation_is_refused() -> None:
 @pytest.mark.parametrize(
     "changed", [replace(SECOND, cores_percent=21), replace(SECOND, memory_bytes=GIB), replace(SECOND, pool=PoolName("node-b"))]
 )
-def test_prepared_claim_with_other_shares_is_refused(changed: AllocatedResult) -> None:
+def test_prepared_claim_with_other_shares_is_rejected(changed: AllocatedResult) -> None:
     with pytest.raises(PreconditionFailed, match="unprepared first"):
         plan(FIRST, changed, existing=RECORD)
 
@@ -237,7 +237,7 @@ def test_claim_of_every_kind_stays_as_it_is_when_repeated() -> None:
     assert plan(FIRST, GPU, MIG_DEVICE, existing=existing, inventory=MIG_INVENTORY) is existing
 
 
-def test_prepared_claim_whose_mig_device_was_made_anew_is_refused() -> None:
+def test_prepared_claim_whose_mig_device_was_recreated_is_rejected() -> None:
     """Under the same name stands another device: what the claim's containers have is gone."""
     existing = replace(RECORD, results=(replace(SLICE, mig_uuid=MigUuid(f"MIG-{CLAIM.uid}")),))
 
@@ -272,7 +272,7 @@ CONFIG = "status.allocation.devices.config[0]"
 TIME_SLICING = {"kind": "GpuConfig", "sharing": {"strategy": "TimeSlicing"}}
 
 
-def test_configuration_that_asks_for_nothing_changes_nothing() -> None:
+def test_configuration_that_requests_nothing_changes_nothing() -> None:
     assert plan(GPU, configs=configs({"kind": "GpuConfig"})) == plan(GPU)
 
 
@@ -280,21 +280,21 @@ def test_configuration_of_other_devices_is_nothing_to_a_claim() -> None:
     assert plan(GPU, configs=configs({"kind": "MigDeviceConfig", "sharing": {"strategy": "MPS"}})) == plan(GPU)
 
 
-def test_admin_looks_at_a_gpu_in_mig_mode_too() -> None:
+def test_admin_access_also_works_for_a_gpu_in_mig_mode() -> None:
     (result,) = plan(replace(GPU, device=DeviceName("gpu-3"), has_admin_access=True), inventory=MIG_INVENTORY).results
 
     assert result.gpu_uuid == gpu_uuid(3)
 
 
 @pytest.mark.parametrize("stated", [FIRST, replace(FIRST, cores_percent=None, memory_bytes=None)])
-def test_prepared_claim_stays_as_it_is_when_less_is_given_away_since(stated: AllocatedResult) -> None:
-    """Its pods run; a node that comes back with another ratio asks for them again."""
+def test_prepared_claim_is_unchanged_when_the_published_capacity_shrinks(stated: AllocatedResult) -> None:
+    """Its pods run; a node that comes back with another ratio prepares them again."""
     before = plan(stated, ratios=Ratios(cores_percent=100, memory_percent=200))
 
     assert plan(stated, existing=before, ratios=Ratios(cores_percent=40, memory_percent=40)) is before
 
 
-def test_prepared_share_on_a_gpu_that_is_in_mig_mode_since_is_refused() -> None:
+def test_prepared_share_on_a_gpu_that_has_entered_mig_mode_is_rejected() -> None:
     existing = plan(replace(FIRST, device=DeviceName("vgpu-3")))
 
     with pytest.raises(PreconditionFailed, match="MIG mode"):
@@ -311,7 +311,7 @@ def test_oversubscribed_share_may_have_more_memory_than_the_gpu_and_no_more_comp
     assert result.consumed == Consumed(cores_percent=100, memory_bytes=128280690688)  # 122338 whole MiB of 122338.5
 
 
-def test_share_of_a_gpu_that_is_not_given_away_whole_ends_at_the_ratio() -> None:
+def test_share_of_a_partly_published_gpu_is_limited_by_the_ratio() -> None:
     ratios = Ratios(cores_percent=80, memory_percent=50)
 
     (result,) = plan(replace(FIRST, cores_percent=None, memory_bytes=None), ratios=ratios).vgpus
@@ -372,7 +372,7 @@ def test_share_of_a_gpu_that_is_not_given_away_whole_ends_at_the_ratio() -> None
         ),
     ],
 )
-def test_share_that_the_node_cannot_give_is_refused(
+def test_share_that_the_node_cannot_provide_is_rejected(
     result: AllocatedResult, inventory: Inventory, kind: type[Exception], words: str
 ) -> None:
     with pytest.raises(kind) as refusal:

@@ -27,7 +27,7 @@ CDI_FILE = "cdi/k8s.manager.nvidia.com-claim_shared.vgpu.json"
 
 
 class FailingFiles(ClaimsTree):
-    """The tree on a disk that refuses the calls `fails`, counted from 1."""
+    """The tree on a disk that fails the calls `fails`, counted from 1."""
 
     def __init__(self, node: DraTree, fails: set[int]) -> None:
         super().__init__(node.agent, node.cdi_dir)
@@ -54,7 +54,7 @@ class FailingFiles(ClaimsTree):
 
 
 class HalfFailingFiles(FailingFiles):
-    """A disk that refuses in the middle: the claim's directory is made, its record is not written."""
+    """A disk that fails halfway: the claim's directory is created, but its record is not written."""
 
     def write_record(self, record: ClaimRecord) -> None:
         Path(self._agent.claim(record.claim.uid)).mkdir(mode=0o711)
@@ -199,7 +199,7 @@ def test_prepare_asked_before_an_unprepare_loses(node: DraTree) -> None:
     assert prepare(node, asked_at_s=1006.0).state is ClaimState.PREPARED
 
 
-def test_quarantined_claim_is_refused_and_can_be_unprepared(node: DraTree) -> None:
+def test_quarantined_claim_is_rejected_and_can_be_unprepared(node: DraTree) -> None:
     prepare(node)
     node.ledger.drop_claim(CLAIM_UID, now_s=node.now_s)
     node.ledger.quarantine(CLAIM_UID, QuarantinedClaim(reason="claim record is corrupt: torn"))
@@ -259,7 +259,7 @@ def test_unprepare_goes_on_at_once_when_the_container_has_ended(node: DraTree) -
     assert node.files() == []
 
 
-def test_unprepare_that_the_disk_refuses_can_be_repeated(node: DraTree) -> None:
+def test_unprepare_can_be_retried_after_a_disk_error(node: DraTree) -> None:
     prepare(node)
     claims = node.claims_on(FailingFiles(node, {1}))
 
@@ -334,7 +334,7 @@ def test_unprepare_waits_a_minute_for_each_container_that_a_prepare_has_come_bet
         node.claims.unprepare(CLAIM_UID)
 
 
-def test_missing_driver_libraries_refuse_without_a_trace(node: DraTree) -> None:
+def test_missing_driver_libraries_fail_prepare_without_a_trace(node: DraTree) -> None:
     library = node.root / "driver/usr/lib64/libcuda.so.550.90.07"
     library.rename(library.with_name("libcuda.so.570.00"))
 
@@ -348,7 +348,7 @@ def test_missing_driver_libraries_refuse_without_a_trace(node: DraTree) -> None:
     assert node.files() == []
 
 
-def test_cdi_file_of_a_lost_gpu_is_refused_by_its_name(node: DraTree) -> None:
+def test_cdi_file_of_a_lost_gpu_is_rejected_by_its_name(node: DraTree) -> None:
     prepare(node)
     before = node.snapshot()
     node.inventory = replace(INVENTORY, gpus=INVENTORY.gpus[:5])
@@ -369,7 +369,7 @@ SWAPPED = replace(INVENTORY, gpus=tuple(replace(g, minor={1: 5, 5: 1}.get(g.mino
 ANOTHER = replace(CLAIM, uid=ClaimUid("11111111-2222-4333-8444-555555555555"))
 
 
-def test_claims_whose_gpus_changed_places_are_prepared_anew_after_a_reboot(node: DraTree) -> None:
+def test_claims_whose_gpus_swapped_places_are_prepared_again_after_a_reboot(node: DraTree) -> None:
     """Each claim has by its name what the other one had. The records of that time must not keep them from it."""
     whole = Allocation(claim=ANOTHER, results=(replace(allocated(WHOLE), device=DeviceName("gpu-5")),))
     share = replace(ALLOCATION, results=ALLOCATION.results[1:])  # of GPU 1
@@ -400,7 +400,7 @@ def test_a_claim_is_prepared_after_a_reboot_with_the_devices_that_it_had_and_is_
     assert node.ledger.records == {CLAIM_UID: replace(record, boot_id="next")}
 
 
-def test_a_claim_whose_gpu_was_replaced_while_nothing_ran_is_prepared_anew_without_a_reboot(node: DraTree) -> None:
+def test_claim_whose_gpu_was_replaced_while_idle_is_prepared_again_without_a_reboot(node: DraTree) -> None:
     prepare(node)
     bind(node)
     node.run_container(RUNTIME_ID, POD, [41])
@@ -416,14 +416,14 @@ def test_a_claim_whose_gpu_was_replaced_while_nothing_ran_is_prepared_anew_witho
         f"trainer=node-a/vgpu-5 (GPU {h100(9).uuid}, 50 cores, 42949672960 bytes",
         "share 8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01)",
     )
-    assert node.claims.keeps_record(ALLOCATION)  # so nobody looks up whether the claim is lazy or eager now
+    assert node.claims.keeps_record(ALLOCATION)  # so there is no lookup of whether the claim is lazy or eager now
     node.end_container(RUNTIME_ID, POD)
     assert not node.claims.keeps_record(ALLOCATION)
     assert prepare(node).results[0].gpu_uuid == h100(9).uuid
     assert node.ledger.all_bindings() == []
 
 
-def test_records_that_somebody_removed_with_their_directory_are_written_again(node: DraTree) -> None:
+def test_records_removed_with_their_directory_are_rewritten(node: DraTree) -> None:
     """Else a container that is restarted after that could never have its share again."""
     record = prepare(node)
     shutil.rmtree(node.agent.claims)

@@ -60,7 +60,7 @@ def test_unusable_record_is_quarantined_and_its_directories_stay() -> None:
 
 
 def test_claim_with_an_unusable_record_is_undone_after_a_reboot() -> None:
-    """A power cut may have spoilt it, and nobody uses it."""
+    """A power cut may have corrupted the record, and no container uses the claim."""
     plan = recover("claim record is corrupt: torn", {PARTITION: "binding.json: torn"}, boot_id=NEXT_BOOT)
 
     assert (plan.undone, plan.quarantined) == ((CLAIM_UID,), {})

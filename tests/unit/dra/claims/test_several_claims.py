@@ -110,14 +110,14 @@ def test_repeated_ensure_writes_nothing(node: DraTree, facts: ContainerFacts) ->
 @pytest.mark.parametrize("index", [0, 1])
 def test_request_of_either_claim_is_taken(node: DraTree, records: tuple[ClaimRecord, ClaimRecord], index: int) -> None:
     run(node, both(records))
-    one = shown(records[index], name="other", runtime_id=OTHER_ID, requests=("trainer",))
+    holder = shown(records[index], name="other", runtime_id=OTHER_ID, requests=("trainer",))
 
     with pytest.raises(PreconditionFailed, match="which container train of pod research/two-workers-0 holds"):
-        ensure(node, one)
+        ensure(node, holder)
 
 
 @pytest.mark.parametrize("index", [0, 1])
-def test_container_of_both_is_refused_where_one_request_is_taken(
+def test_container_of_both_claims_is_rejected_if_one_request_is_held(
     node: DraTree, records: tuple[ClaimRecord, ClaimRecord], index: int
 ) -> None:
     ensure(node, shown(records[index], name="other", runtime_id=OTHER_ID, requests=("trainer",)))
@@ -217,28 +217,28 @@ def test_forged_grant_of_one_claim_gives_nothing_of_the_other(
     assert ensure(node, shown(records[0], name="train", runtime_id=RUNTIME_ID, requests=("trainer",))).is_new
 
 
-def test_claims_prepared_in_different_ways_are_refused_together(node: DraTree) -> None:
-    one = node.claims.prepare(ALLOCATION, asked_at_s=1000.0)
+def test_claims_with_different_assignment_modes_are_rejected_together(node: DraTree) -> None:
+    first = node.claims.prepare(ALLOCATION, asked_at_s=1000.0)
     other = node.claims.prepare(MORE, asked_at_s=1000.0, assignment=assigned(EAGER, consumer("train", "trainer")))
 
     with pytest.raises(PreconditionFailed) as refusal:
-        ensure(node, both((one, other)))
+        ensure(node, both((first, other)))
 
     assert str(refusal.value) == Mentions(
-        "container train of pod research/two-workers-0", "mixes claims", f"{one.claim} (lazy), {other.claim} (eager)"
+        "container train of pod research/two-workers-0", "mixes claims", f"{first.claim} (lazy), {other.claim} (eager)"
     )
 
 
-def test_claims_whose_processes_are_told_apart_differently_are_refused_together(node: DraTree) -> None:
-    one = node.claims.prepare(ALLOCATION, asked_at_s=1000.0)
+def test_claims_with_different_process_tracking_modes_are_rejected_together(node: DraTree) -> None:
+    first = node.claims.prepare(ALLOCATION, asked_at_s=1000.0)
     node.node.rules = replace(node.node.rules, compatibility=CompatibilityMode.CGROUP_V2)
     other = node.claims.prepare(MORE, asked_at_s=1000.0)
 
     with pytest.raises(PreconditionFailed) as refusal:
-        ensure(node, both((one, other)))
+        ensure(node, both((first, other)))
 
     assert str(refusal.value) == Mentions(
-        "container train of pod research/two-workers-0", "process tracking modes", f"{one.claim}, {other.claim}"
+        "container train of pod research/two-workers-0", "process tracking modes", f"{first.claim}, {other.claim}"
     )
 
 
@@ -285,7 +285,7 @@ def test_two_containers_with_the_same_claims_in_any_order_do_not_wait_for_each_o
     with ThreadPoolExecutor(2) as pool:
         for number in range(50):
             ids = [RuntimeId(f"{2 * number + i:064x}") for i in (0, 1)]
-            one, other = both(records, ids[0], name="one"), both((records[1], records[0]), ids[1], name="two")
-            assert sorted(pool.map(attempt, [one, other], timeout=PATIENCE_S)) == [False, True]
+            first, other = both(records, ids[0], name="one"), both((records[1], records[0]), ids[1], name="two")
+            assert sorted(pool.map(attempt, [first, other], timeout=PATIENCE_S)) == [False, True]
             for runtime_id in ids:
                 node.partitions.remove(runtime_id)

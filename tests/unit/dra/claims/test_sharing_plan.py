@@ -44,8 +44,8 @@ def test_each_request_gets_the_last_entry_that_applies_to_it() -> None:
 
 
 def test_each_mps_entry_gets_one_daemon_with_all_its_gpus() -> None:
-    assert [one.gpus for one in plan(config(mps())).sharing.mps] == [(GPU_2, GPU_0, GPU_1)]
-    assert [one.gpus for one in plan(config(mps(), "a"), config(mps(), "b")).sharing.mps] == [(GPU_2, GPU_0), (GPU_1,)]
+    assert [daemon.gpus for daemon in plan(config(mps())).sharing.mps] == [(GPU_2, GPU_0, GPU_1)]
+    assert [daemon.gpus for daemon in plan(config(mps(), "a"), config(mps(), "b")).sharing.mps] == [(GPU_2, GPU_0), (GPU_1,)]
 
 
 @pytest.mark.parametrize("key", ["1", GPU_0, GPU_0.lower()])

@@ -1,4 +1,4 @@
-"""What goes on beside the calls: asked for often and done once, and no fault ends it."""
+"""Background jobs are requested often and run once, and no fault stops them."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def cdi_file(node: DraTree) -> Path:
     return node.cdi_dir / "k8s.manager.nvidia.com-claim_shared.vgpu.json"
 
 
-def test_errand_that_is_asked_for_while_it_runs_runs_once_more() -> None:
+def test_background_job_requested_while_it_runs_runs_once_more() -> None:
     begun, goes_on, runs = threading.Semaphore(0), threading.Event(), []
 
     def work() -> None:
@@ -64,7 +64,7 @@ def test_errand_that_is_asked_for_while_it_runs_runs_once_more() -> None:
     assert len(runs) == 2
 
 
-def test_errand_that_fails_says_so_and_can_be_asked_again() -> None:
+def test_failed_background_job_is_reported_and_can_be_requested_again() -> None:
     done = threading.Semaphore(0)
 
     def work() -> None:

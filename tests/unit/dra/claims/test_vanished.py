@@ -40,7 +40,7 @@ WHOLE_GPU = Allocation(
 
 
 class InterruptedClaims(ApiClaims):
-    """`meanwhile` happens while the API server is asked."""
+    """Claims from the API server. `meanwhile` runs during the request."""
 
     meanwhile: Callable[[], object] = staticmethod(lambda: None)
 
@@ -121,7 +121,7 @@ async def test_claim_that_is_there_stays(bench: Bench) -> None:
     assert (bench.removed, bench.node.snapshot()) == ([], before)
 
 
-async def test_late_prepare_after_the_removal_is_refused(bench: Bench) -> None:
+async def test_late_prepare_after_the_removal_is_rejected(bench: Bench) -> None:
     await bench.look()
 
     with pytest.raises(Superseded, match="unprepared while"):
@@ -153,7 +153,7 @@ async def test_claim_that_was_prepared_while_the_api_server_was_asked_stays(benc
     assert (bench.removed, bench.known()) == ([], {CLAIM_UID})
 
 
-async def test_claim_that_kubelet_unprepared_meanwhile_is_told_by_nobody(bench: Bench) -> None:
+async def test_claim_that_kubelet_unprepared_meanwhile_is_not_reported(bench: Bench) -> None:
     bench.api.meanwhile = lambda: bench.node.claims.unprepare(CLAIM_UID)
 
     await bench.look()
@@ -161,7 +161,7 @@ async def test_claim_that_kubelet_unprepared_meanwhile_is_told_by_nobody(bench: 
     assert bench.removed == []
 
 
-async def test_claim_of_a_whole_gpu_is_removed_at_a_later_look(bench: Bench) -> None:
+async def test_claim_of_a_whole_gpu_is_removed_by_a_later_poll(bench: Bench) -> None:
     bench.have(CLAIM)
     bench.node.claims.prepare(WHOLE_GPU, asked_at_s=bench.node.now_s)
     bench.node.now_s += 1
@@ -176,7 +176,7 @@ async def test_claim_of_a_whole_gpu_is_removed_at_a_later_look(bench: Bench) -> 
     assert bench.removed == [OTHER]
 
 
-async def test_claim_of_a_whole_gpu_that_came_back_waits_anew(bench: Bench) -> None:
+async def test_claim_of_a_whole_gpu_that_reappeared_restarts_its_wait(bench: Bench) -> None:
     bench.have(CLAIM)
     bench.node.claims.prepare(WHOLE_GPU, asked_at_s=bench.node.now_s)
     bench.node.now_s += 1
@@ -191,7 +191,7 @@ async def test_claim_of_a_whole_gpu_that_came_back_waits_anew(bench: Bench) -> N
     assert bench.removed == []
 
 
-async def test_api_server_that_goes_away_ends_the_look(bench: Bench) -> None:
+async def test_poll_stops_when_the_api_server_becomes_unavailable(bench: Bench) -> None:
     bench.node.claims.prepare(WHOLE_GPU, asked_at_s=bench.node.now_s)
     bench.server.fail_next("get claim", 503)
 

@@ -202,7 +202,7 @@ def test_what_could_not_be_written_for_ten_minutes_is_dropped_and_counted(bench:
     assert bench.journal.dropped_late == 1
 
 
-def test_event_that_someone_deleted_is_made_anew(bench: Bench) -> None:
+def test_deleted_event_is_recreated(bench: Bench) -> None:
     bench.note()
     first = bench.write()
     bench.now_s += 61

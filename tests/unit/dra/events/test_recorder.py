@@ -102,7 +102,7 @@ async def test_count_rises_by_a_patch(bench: Bench) -> None:
     assert [r.verb for r in bench.server.requests] == ["create event", "patch event"]
 
 
-async def test_event_that_someone_deleted_is_made_anew(bench: Bench) -> None:
+async def test_deleted_event_is_recreated(bench: Bench) -> None:
     bench.recorder.pod(POD, Reason.START_REFUSED, "no")
     await bench.until(lambda: bench.count("written") == 1)
     bench.events.stored.clear()

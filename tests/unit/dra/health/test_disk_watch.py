@@ -31,7 +31,7 @@ async def test_taint_ends_only_after_three_good_polls_in_a_row(watch, told, full
         tainted.append(watch.taint is not None)
 
     assert tainted == [False, True, True, True, True, True, True, False, False]
-    assert [one[:30] for one in told] == ["cannot write to /state: EFBIG ", "change", "change"]
+    assert [message[:30] for message in told] == ["cannot write to /state: EFBIG ", "change", "change"]
     assert list(tmp_path.iterdir()) == []
 
 
@@ -40,4 +40,4 @@ async def test_lasting_fault_is_reported_again_before_its_event_expires(watch, t
         for _ in range(121):
             await watch.poll()
 
-    assert [one[:6] for one in told] == ["cannot", "change", "cannot", "cannot"]
+    assert [message[:6] for message in told] == ["cannot", "change", "cannot", "cannot"]

@@ -47,7 +47,7 @@ class Silence:
         """There is nothing to begin."""
 
     def ask_anew(self) -> None:
-        """Nobody is asked."""
+        """Does nothing."""
 
 
 class Words(NoRecorder):
@@ -83,7 +83,7 @@ async def monitor(tmp_path: Path, clock: Clock) -> AsyncIterator[HealthMonitor]:
 # The Node and the metrics.
 
 
-def test_a_device_that_gets_no_claims_is_told_to_the_node_until_it_is_well() -> None:
+def test_device_that_gets_no_claims_is_reported_to_the_node_until_it_is_healthy() -> None:
     words, changes = Words(), list[None]()
     reporter = HealthReporter(words, on_taints=lambda: changes.append(None))
     informing = NodeHealth(boot_id="boot-1", gpus={GPU2: DeviceHealth(benign_xid=13)})
@@ -134,7 +134,7 @@ async def test_reports_are_repeated_only_while_the_monitor_lives(monitor: Health
     async with aclosing(reports_of(monitor, repeat_s=0.01).all()) as reports:
         first, again = await anext(reports), await anext(reports)
         assert first.devices == again.devices
-        clock.now += 28  # 18 s after the next look was due, 28 after the last beat
+        clock.now += 28  # 18 s after the next poll was due, 28 after the last beat
         waiting = asyncio.ensure_future(anext(reports))
         done, _ = await asyncio.wait([waiting], timeout=0.2)
         assert not done

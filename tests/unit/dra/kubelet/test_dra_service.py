@@ -34,7 +34,7 @@ SHARE_ID = "8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01"
 
 
 class Source:
-    """An API server that has what `documents` say, once it has answered each name's refusals."""
+    """An API server that serves `documents`, after it has returned each name's errors."""
 
     def __init__(self, *manifests: Manifest, **refusals: list[Exception]) -> None:
         self._documents = {manifest.name: manifest.document() for manifest in manifests}
@@ -64,7 +64,7 @@ def asked(*manifests: Manifest) -> list[dra_v1.Claim]:
     return [dra_v1.Claim(namespace=m.namespace, name=m.name, uid=m.uid) for m in manifests]
 
 
-async def test_prepare_waits_for_an_api_server_that_is_away(node: DraTree) -> None:
+async def test_prepare_waits_for_an_unavailable_api_server(node: DraTree) -> None:
     source = Source(CLAIM, one=[NotReady("API server unreachable: refused"), NotReady("API server unreachable: refused")])
 
     answers = await dra_node(node, source).prepare_all(asked(CLAIM))
@@ -73,7 +73,7 @@ async def test_prepare_waits_for_an_api_server_that_is_away(node: DraTree) -> No
     assert source.asked == ["one", "one", "one"]
 
 
-async def test_claim_that_does_not_exist_is_refused_at_once_beside_one_that_waits(node: DraTree) -> None:
+async def test_missing_claim_is_rejected_immediately_while_another_claim_waits(node: DraTree) -> None:
     source = Source(
         CLAIM,
         one=[NotReady("API server unreachable: refused")],
@@ -116,7 +116,7 @@ async def test_what_was_waited_for_in_vain_is_said(node: DraTree, monkeypatch: p
 
 
 class RefusedPods(Source):
-    """Refuses at once, and then keeps the caller waiting, as while nri-plugin is away."""
+    """Rejects the first call at once, and then keeps the caller waiting, as while nri-plugin is unavailable."""
 
     async def assignment(self, doc: Mapping[str, Any], allocation: Allocation) -> PrepareMode:
         if self.asked.count("pods"):
@@ -125,7 +125,7 @@ class RefusedPods(Source):
         raise NotReady("API server rejected pod research/a: 403 forbidden")
 
 
-async def test_last_refusal_is_said_with_what_was_waited_for_in_vain(node: DraTree, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_last_error_names_what_prepare_waited_for(node: DraTree, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dra_service, "FETCH_S", 0.5)
 
     answers = await dra_node(node, RefusedPods(CLAIM)).prepare_all(asked(CLAIM))
@@ -151,7 +151,7 @@ class Told(NoRecorder):
         self.notes.append((claim.name, reason, note))
 
 
-async def test_compute_policy_that_is_none_is_told_and_keeps_nobody_waiting(node: DraTree) -> None:
+async def test_invalid_compute_policy_is_reported_and_does_not_delay_prepare(node: DraTree) -> None:
     told = Told()
     dra = dra_node(node, Source(replace(CLAIM, annotations={"a.com/vgpu-compute-policy": "elastic"})), told)
 
@@ -205,7 +205,7 @@ async def test_pod_is_warned_if_its_share_is_a_whole_gpu(node: DraTree, share: S
     assert told.pods == warned
 
 
-async def test_refusal_is_told_to_the_first_few_pods_of_a_claim_that_many_share(node: DraTree) -> None:
+async def test_rejection_is_reported_to_the_first_few_pods_of_a_widely_shared_claim(node: DraTree) -> None:
     uids = (f"{i:08x}-54f1-4c86-9b57-2f1d2b8f4c11" for i in range(256))
     claim = SharedClaim(*({"resource": "pods", "name": f"pod-{i}", "uid": uid} for i, uid in enumerate(uids)))
     told = Told()
@@ -216,7 +216,7 @@ async def test_refusal_is_told_to_the_first_few_pods_of_a_claim_that_many_share(
     assert told.pods == [f"pod-{i}" for i in range(8)]
 
 
-async def test_refusal_stands_where_its_pods_cannot_be_read(node: DraTree) -> None:
+async def test_rejection_is_returned_even_if_its_pods_cannot_be_read(node: DraTree) -> None:
     told = Told()
     dra = dra_node(node, SharedClaim({"resource": "pods", "name": "pod-0"}), told)
 
@@ -238,7 +238,7 @@ async def test_prepare_that_kubelet_gave_up_asks_no_more(node: DraTree) -> None:
 
 
 async def test_unprepare_that_comes_while_a_claim_is_looked_up_wins(node: DraTree) -> None:
-    """The pod was deleted while the API server was away: nobody will unprepare what is prepared now."""
+    """The pod was deleted while the API server was unavailable, so a claim prepared now would never be unprepared."""
     source = Source(CLAIM, one=[NotReady("API server unreachable: refused")])
     dra = dra_node(node, source)
 

@@ -39,7 +39,7 @@ def test_registration_takes_the_first_of_three_names_that_fits_107_bytes() -> No
     assert _registration(f"/{'k' * 25}") == "manager.nvidia.com-973hY3L1zmM-reg.sock"
 
 
-def test_service_socket_that_does_not_fit_is_refused_with_the_option() -> None:
+def test_too_long_service_socket_path_is_rejected_naming_the_option() -> None:
     with pytest.raises(BadUsage) as refusal:
         parse_config(["--claims-from=/c", f"--kubelet-dir=/{'k' * 43}", f"--pod-uid={POD}"], {})
 
@@ -48,12 +48,12 @@ def test_service_socket_that_does_not_fit_is_refused_with_the_option() -> None:
     )
 
 
-def test_private_socket_that_does_not_fit_is_refused_with_the_option() -> None:
+def test_too_long_private_socket_path_is_rejected_naming_the_option() -> None:
     with pytest.raises(BadUsage, match=r"/partitions/claims\.sock has 120 bytes; .*; choose a shorter --run-dir$"):
         parse_config(["--claims-from=/c", f"--run-dir=/{'r' * 96}"], {})
 
 
-def test_pod_uid_that_is_none_is_refused() -> None:
+def test_invalid_pod_uid_is_rejected() -> None:
     with pytest.raises(BadUsage, match=r"^pod uid is '\.\./x'; expected a lower-case UUID .*\(--pod-uid\)$"):
         parse_config(["--claims-from=/c", "--pod-uid=../x"], {})
 

@@ -25,21 +25,21 @@ def answering(*outcomes: Exception | str) -> Callable[[], Awaitable[str]]:
     return act
 
 
-async def test_refusal_that_goes_away_is_waited_out() -> None:
+async def test_transient_error_is_retried_until_it_clears() -> None:
     act = answering(NotReady("the API server is away"), DeviceInUse("held by another"), "prepared")
 
     assert await retry_transient(act, over=(NotReady, DeviceInUse), for_s=30.0) == "prepared"
 
 
-async def test_last_refusal_is_told_when_a_further_try_would_be_too_late() -> None:
+async def test_last_error_is_raised_when_another_retry_would_miss_the_deadline() -> None:
     act = answering(NotReady("first"), NotReady("second"), "too late")
 
     with pytest.raises(NotReady, match=r"^second$"):
         await retry_transient(act, over=(NotReady,), for_s=0.4)
 
 
-async def test_refusal_that_stays_is_told_at_once() -> None:
-    """A claim that was refused for good must not keep the others of its call waiting."""
+async def test_permanent_error_is_raised_immediately() -> None:
+    """A permanently rejected claim must not delay the other claims of its call."""
     act = answering(PreconditionFailed("no such claim"), "never asked")
 
     with pytest.raises(PreconditionFailed, match=r"^no such claim$"):

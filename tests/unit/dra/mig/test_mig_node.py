@@ -87,16 +87,16 @@ class _Node:
 
     def shown(self) -> str:
         """The stored MIG devices. `!` marks a taint."""
-        devices = (device for one in self.server.slices for device in one["spec"].get("devices") or ())
-        return " ".join(one["name"][10:] + "!" * ("taints" in one) for one in devices if "-mig-" in one["name"])
+        devices = (device for resource_slice in self.server.slices for device in resource_slice["spec"].get("devices") or ())
+        return " ".join(device["name"][10:] + "!" * ("taints" in device) for device in devices if "-mig-" in device["name"])
 
     def problems(self) -> tuple[list[str], list[str]]:
         """The reasons in the metric, and the messages of the Events."""
-        samples = (one for family in self.metrics.registry.collect() for one in family.samples)
+        samples = (sample for family in self.metrics.registry.collect() for sample in family.samples)
         events = self.server.events.of("Node")
         return (
-            [one.labels["reason"] for one in samples if one.name == "vgpu_dra_dynamic_mig_unavailable"],
-            [one["message"] for one in events if one["reason"] == "VgpuDynamicMigUnavailable"],
+            [sample.labels["reason"] for sample in samples if sample.name == "vgpu_dra_dynamic_mig_unavailable"],
+            [event["message"] for event in events if event["reason"] == "VgpuDynamicMigUnavailable"],
         )
 
 
@@ -136,7 +136,7 @@ async def test_a_restart_with_another_configuration_keeps_the_allocated_placemen
     assert node.shown() == "9-0-4! 0-0-8"
 
 
-async def test_a_placement_that_was_offered_again_gets_a_whole_new_wait(node: _Node) -> None:
+async def test_republished_placement_restarts_its_wait(node: _Node) -> None:
     await node.start(LARGE)
     await node.configure(LARGEST)
     await node.time.advance(40)

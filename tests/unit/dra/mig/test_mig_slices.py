@@ -35,20 +35,22 @@ def offer(*gpus: Gpu, rules: PublishRules = DYNAMIC, **more: Any) -> devices.Pub
 
 def migs(offered: devices.PublishedDevices) -> dict[str, Any]:
     """The MIG devices of GPU 0 in their order, by profile ID, start and size."""
-    return {one["name"][10:]: one for group in offered.gpus for one in group if one["name"].startswith("gpu-0-mig-")}
+    return {device["name"][10:]: device for group in offered.gpus for device in group if device["name"].startswith("gpu-0-mig-")}
 
 
 def tainted(offered: devices.PublishedDevices) -> dict[str, list[str]]:
     return {
-        name: [taint["key"].partition("/")[2] for taint in one["taints"]]
-        for name, one in migs(offered).items()
-        if "taints" in one
+        name: [taint["key"].partition("/")[2] for taint in device["taints"]]
+        for name, device in migs(offered).items()
+        if "taints" in device
     }
 
 
 def layout(offered: devices.PublishedDevices) -> list[str]:
     """Each slice as its first entry and the number of entries."""
-    contents = (one.get("sharedCounters") or one["devices"] for one in pool.contents(offered.gpus, offered.counter_sets))
+    contents = (
+        content.get("sharedCounters") or content["devices"] for content in pool.contents(offered.gpus, offered.counter_sets)
+    )
     return [f"{entries[0]['name']} x{len(entries)}" if entries else "" for entries in contents]
 
 
@@ -71,7 +73,7 @@ def test_each_mig_gpu_has_counters_and_a_slice_after_the_others_the_last_gpu_fir
     offered = offer(h100(0), dynamic_gpu(1), dynamic_gpu(2), rules=pool_rules(f"mig: instances\ndeviceKind: {kind}"))
 
     assert layout(offered) == [*first, "gpu-2-mig-19-6-1 x18", "gpu-1-mig-19-6-1 x18"]
-    assert all("consumesCounters" in one for one in offered.gpus[-1])
+    assert all("consumesCounters" in device for device in offered.gpus[-1])
 
 
 def test_a_placement_has_an_empty_uuid_and_its_memory_slices_only_as_counters() -> None:
@@ -83,7 +85,7 @@ def test_a_placement_has_an_empty_uuid_and_its_memory_slices_only_as_counters() 
         "parentUUID": "gpu-5e5a3bb1-7d0c-4d58-9c1a-000000000000",
         "profile": "2g.20gb",
     }
-    assert {name: one["value"] for name, one in device["capacity"].items()} == {
+    assert {name: capacity["value"] for name, capacity in device["capacity"].items()} == {
         "memory": "20096Mi",
         "multiprocessors": "32",
         "copyEngines": "2",
@@ -127,7 +129,7 @@ def test_our_instance_that_cannot_be_destroyed_blocks_its_own_placement_too() ->
 
 
 @pytest.mark.parametrize("configuration", ["mig: static", "mig: instances\nmigProfiles: [7g.80gb]"])
-def test_our_instance_stays_published_with_a_taint_when_its_profile_is_no_longer_offered(configuration: str) -> None:
+def test_our_instance_stays_published_with_a_taint_when_its_profile_is_no_longer_enabled(configuration: str) -> None:
     offered = offer(with_instance(GPU, "2g.20gb", 2, owner=CLAIM_UID), rules=pool_rules(configuration))
 
     assert tainted(offered) == {"14-2-2": ["mig-retired"]}

@@ -82,7 +82,7 @@ async def test_restarted_offender_gets_three_polls_again(scene, greedy):
     assert scene.stopped[0].runtime_id == again.runtime_id
 
 
-async def test_restarted_dra_plugin_counts_anew(scene, greedy):
+async def test_restarted_dra_plugin_restarts_the_count(scene, greedy):
     scene.use(greedy, 24876)
     await scene.poll(2)
 
@@ -301,7 +301,7 @@ async def test_mps_server_and_other_processes_without_a_share_are_not_offenders_
     await assert_stopped_at_the_third_poll(scene)
 
 
-async def test_memory_counted_twice_through_ipc_stops_nobody(scene, greedy):
+async def test_memory_counted_twice_through_ipc_stops_no_container(scene, greedy):
     scene.use(greedy, 8000, 8000, 8000)
     scene.imported_mib = 16000
     await scene.poll(MANY)
@@ -369,7 +369,7 @@ async def test_no_container_is_stopped_while_nvml_omits_the_gpus_used_memory(sce
     await assert_stopped_at_the_third_poll(scene)
 
 
-async def test_quarantined_claim_may_be_an_extension_so_nobody_is_stopped(scene, greedy):
+async def test_quarantined_claim_may_be_an_extension_so_no_container_is_stopped(scene, greedy):
     scene.tree.ledger.quarantine(CLAIM_UID, QuarantinedClaim(reason="checksum mismatch"))
     scene.use(greedy, 24876)
     await scene.poll(MANY)
@@ -380,7 +380,7 @@ async def test_quarantined_claim_may_be_an_extension_so_nobody_is_stopped(scene,
     await assert_stopped_at_the_third_poll(scene)
 
 
-async def test_gpu_with_unified_memory_has_no_known_size_so_nobody_is_stopped(scene, greedy):
+async def test_gpu_with_unified_memory_has_no_known_size_so_no_container_is_stopped(scene, greedy):
     usual = scene.tree.inventory
     scene.tree.inventory = replace(usual, gpus=tuple(replace(gpu, memory_bytes=0) for gpu in usual.gpus))
     scene.use(greedy, 24876)

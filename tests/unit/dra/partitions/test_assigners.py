@@ -98,7 +98,7 @@ def test_repeated_ensure_answers_the_same_and_writes_nothing(node: DraTree, trai
     assert node.snapshot() == before
 
 
-def test_second_live_container_is_refused_with_both_names(node: DraTree, record: ClaimRecord, train: ContainerFacts) -> None:
+def test_second_live_container_is_rejected_with_both_names(node: DraTree, record: ClaimRecord, train: ContainerFacts) -> None:
     started(node, train, [41])
     second = shown(record, name="other", runtime_id=OTHER_ID, requests=("trainer",))
 
@@ -171,7 +171,7 @@ def test_unprepared_claim_leaves_nothing(node: DraTree, train: ContainerFacts) -
     assert node.files() == []
 
 
-def test_limits_that_somebody_changed_are_drift(node: DraTree, train: ContainerFacts) -> None:
+def test_modified_limits_count_as_drift(node: DraTree, train: ContainerFacts) -> None:
     answer = started(node, train, [41])
     assert not node.synchronization.has_drifted(_replayed(train))
 

@@ -50,7 +50,7 @@ WAYS = st.lists(st.sampled_from([EAGER, EAGER, LAZY]), min_size=3, max_size=3)
 
 @settings(on_disk, phases=[Phase.generate, Phase.shrink])
 @given(cases(), WAYS, st.booleans(), st.lists(st.tuples(NUMBERS, NUMBERS, NUMBERS), min_size=20, max_size=40))
-def test_each_container_has_one_partition_of_its_own_or_is_refused_with_both_names(
+def test_each_container_has_one_partition_of_its_own_or_is_rejected_with_both_names(
     case: Case, ways: list[str], is_nri_there: bool, steps: list[tuple[int, int, int]]
 ) -> None:
     with a_life(case) as life:
@@ -83,12 +83,12 @@ def test_partitions_made_at_prepare_do_not_depend_on_order(case: Case, rng: rand
 @settings(on_disk, max_examples=EXAMPLES // 2)
 @given(cases(), st.sampled_from([EAGER, LAZY]), st.randoms(use_true_random=False))
 def test_containers_that_fit_together_have_the_same_partitions_in_any_order(case: Case, mode: str, rng: random.Random) -> None:
-    with a_life(case) as one, a_life(case) as other:
-        created = _created(one, mode, case.containers)
+    with a_life(case) as first, a_life(case) as other:
+        created = _created(first, mode, case.containers)
         again = _created(other, mode, rng.sample(created, len(created)))
 
         assert set(again) == set(created)
-        assert _held(other) == _held(one)
+        assert _held(other) == _held(first)
 
 
 def _prepared(case: Case) -> object:
@@ -189,7 +189,7 @@ def test_containers_of_a_documented_example_find_their_limits_in_kubelets_order(
 
 
 @pytest.mark.parametrize(("way", "is_refused"), [(LAZY, False), (EAGER, True)])
-def test_containers_that_only_a_third_one_joins_are_kept_apart_where_they_share_a_partition(way: str, is_refused: bool) -> None:
+def test_containers_connected_only_through_a_third_stay_exclusive_in_a_shared_partition(way: str, is_refused: bool) -> None:
     """kubelet runs them one after the other; where the first has not ended yet the second has no limits of its own."""
     containers = (init("first", 0, "a"), init("second", 1, "b"), app("app", WHOLE))
     claim = CaseClaim(number=0, gpus={"a": (1,), "b": (5,)})

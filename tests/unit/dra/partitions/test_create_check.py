@@ -1,4 +1,4 @@
-"""Whether a container may have what its grants say: one test per refusal, with the words that a user reads."""
+"""Whether a container may have what its grants say: one test per rejection, with the message that a user reads."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ def test_granted_results_stand_in_the_claims_order() -> None:
 
 
 @pytest.mark.parametrize("record", [None, replace(RECORD, state=ClaimState.STARTED)])
-def test_grant_of_a_claim_that_is_not_prepared_is_refused(record: None) -> None:
+def test_grant_of_a_claim_that_is_not_prepared_is_rejected(record: None) -> None:
     with pytest.raises(PermissionRefused) as refusal:
         create_check.granted_of(FACTS, CLAIM_UID, record)
 
@@ -117,7 +117,7 @@ def test_grant_of_a_claim_that_is_not_prepared_is_refused(record: None) -> None:
     ],
     ids=["unknown nonce", "another device's nonce", "wrong request", "an alternative that was not taken"],
 )
-def test_grant_that_prepare_did_not_give_is_refused(grant: PresentedGrant) -> None:
+def test_grant_that_prepare_did_not_issue_is_rejected(grant: PresentedGrant) -> None:
     with pytest.raises(PermissionRefused) as refusal:
         create_check.granted_of(replace(FACTS, grants=(grant,)), CLAIM_UID, RECORD)
 
@@ -127,7 +127,7 @@ def test_grant_that_prepare_did_not_give_is_refused(grant: PresentedGrant) -> No
     )
 
 
-def test_made_up_key_is_refused() -> None:
+def test_forged_key_is_rejected() -> None:
     grant = replace(TRAINER_GRANT, key=GrantKey("0" * 16))
 
     with pytest.raises(PermissionRefused, match=r"grant 0000000000000000 of claim .* was not issued by Prepare"):
@@ -168,7 +168,7 @@ def test_half_of_the_signs_of_privilege_is_none() -> None:
 # Devices
 
 
-def test_grant_of_one_gpu_with_the_node_of_another_is_refused() -> None:
+def test_grant_of_one_gpu_with_the_node_of_another_is_rejected() -> None:
     with pytest.raises(PermissionRefused, match="does not have its device /dev/nvidia5"):
         check(replace(FACTS, devices=(gpu_node(1),)))
 
@@ -188,7 +188,7 @@ ALSO_SEES = Mentions(f"{WHO} also sees /dev/nvidia3", "no grant")
         ContainerDeviceNode(path="/dev/nvidia5", major=195, minor=3),
     ],
 )
-def test_another_gpus_node_is_refused_under_any_name(device: ContainerDeviceNode) -> None:
+def test_another_gpus_node_is_rejected_under_any_name(device: ContainerDeviceNode) -> None:
     assert refused(replace(FACTS, devices=(*FACTS.devices, device))) == ALSO_SEES
 
 
@@ -210,7 +210,7 @@ def test_control_nodes_of_nvidia_are_no_gpus() -> None:
     check(replace(FACTS, devices=(*FACTS.devices, *nodes)))
 
 
-def test_node_is_looked_for_by_todays_minor() -> None:
+def test_device_node_is_matched_by_the_current_minor() -> None:
     inventory = replace(INVENTORY, gpus=(h100(5, minor=2), h100(1, minor=5)))
 
     with pytest.raises(PermissionRefused, match="does not have its device /dev/nvidia2"):
@@ -242,7 +242,7 @@ def test_node_is_looked_for_by_todays_minor() -> None:
         ("/tmp/.sm_node/x", "/tmp/.sm_node"),
     ],
 )
-def test_mount_at_below_or_above_our_destinations_is_refused(destination: str, ours: str) -> None:
+def test_mount_at_below_or_above_our_destinations_is_rejected(destination: str, ours: str) -> None:
     assert refused(with_mount(volume(destination))) == Mentions(f"{WHO} has a mount at {destination!r}", "hide", f"{ours}")
 
 
@@ -258,7 +258,7 @@ def test_writable_volume_on_tmp_is_allowed() -> None:
 
 
 @pytest.mark.parametrize("option", ["ro", "rro"])
-def test_read_only_volume_on_tmp_is_refused(option: str) -> None:
+def test_read_only_volume_on_tmp_is_rejected(option: str) -> None:
     assert refused(with_mount(volume("/tmp", options=("rbind", "rprivate", option)))) == Mentions(WHO, "read-only", "/tmp")
 
 
@@ -271,7 +271,7 @@ def test_mount_with_our_destination_and_another_source_is_the_users() -> None:
 
 
 def test_mount_like_ours_that_is_writable_is_the_users() -> None:
-    """A hostPath volume can name our source and our destination, but not take away the write protection."""
+    """A hostPath volume can name our source and our destination, but not remove the write protection."""
     mount = replace(CDI_MOUNTS[2], options=("rbind", "rprivate", "rw"))
 
     assert "has a mount at '/etc/ld.so.preload'" in refused(replace(FACTS, mounts=(mount,)))
@@ -328,7 +328,7 @@ def test_poison_of_another_claim_is_the_users() -> None:
         ("/var/lib/kubelet/plugins_registry", "/var/lib/kubelet/plugins_registry"),
     ],
 )
-def test_mount_of_a_source_at_below_or_above_private_paths_is_refused(source: str, private: str) -> None:
+def test_mount_of_a_source_at_below_or_above_private_paths_is_rejected(source: str, private: str) -> None:
     assert refused(with_mount(volume("/data", source=source))) == Mentions(
         f"{WHO} mounts host path {source!r}, which exposes {private}"
     )
@@ -351,13 +351,13 @@ def test_mount_of_another_source_is_allowed(mount: Mount) -> None:
 
 
 @pytest.mark.parametrize("kind", ["", "bind", "none"])
-def test_every_kind_of_bind_mount_is_looked_at(kind: str) -> None:
+def test_every_kind_of_bind_mount_is_checked(kind: str) -> None:
     mount = Mount(destination="/data", source="/etc/vgpu-manager", type=kind, options=("rw",))
 
     assert "exposes /etc/vgpu-manager" in refused(with_mount(mount))
 
 
-def test_bind_by_option_is_looked_at_whatever_the_type() -> None:
+def test_bind_by_option_is_checked_whatever_the_type() -> None:
     mount = Mount(destination="/data", source="/etc/vgpu-manager", type="ext4", options=("rbind",))
 
     assert "exposes /etc/vgpu-manager" in refused(with_mount(mount))

@@ -25,7 +25,7 @@ REQUESTS = {"train": "trainer", "warm": "server", "serve": "server"}
 
 @pytest.mark.parametrize("seed", range(4))
 def test_disk_and_memory_say_the_same_of_every_holder(node: DraTree, seed: int) -> None:
-    """Refusals are as they fall; a fault of the disk, as of a file that another thread took away, is none."""
+    """Rejections may occur in any order. A disk error, such as for a file that another thread removed, is a failure."""
     node.synchronization.synchronize(SESSION, [])
     record = node.claims.prepare(ALLOCATION, asked_at_s=1000.0, assignment=assigned(EAGER, TRAIN, WARM, SERVE))
     assert record.eager is not None

@@ -1,4 +1,4 @@
-"""RecordStart of a container that was created while nri-plugin was away: bound if it can be, else refused by its own reason."""
+"""RecordStart binds a container that was created while nri-plugin was unavailable, or rejects it with the specific reason."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ async def test_container_for_which_the_partition_was_made_is_bound_as_it_starts(
     assert notebook.told == []
 
 
-async def test_container_of_another_pod_is_refused_with_the_reason_and_its_pod_is_told(
+async def test_container_of_another_pod_is_rejected_and_the_reason_is_reported_to_its_pod(
     node: DraTree, service: PartitionsService, notebook: Notebook
 ) -> None:
     facts = given(node, EAGER, pod=LATER_POD)

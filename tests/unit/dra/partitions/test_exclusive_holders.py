@@ -27,7 +27,7 @@ from vgpu_testkit.host.deep_cgroups import DeepCgroups
 OTHER = PartitionName("11111111-2222-4333-8444-555555555555_train")
 
 
-def test_second_live_container_is_refused(node: DraTree, facts: ContainerFacts, other: ContainerFacts) -> None:
+def test_second_live_container_is_rejected(node: DraTree, facts: ContainerFacts, other: ContainerFacts) -> None:
     node.partitions.ensure(facts, session=SESSION)
 
     with pytest.raises(PreconditionFailed, match="which container train of pod research/two-workers-0 holds"):

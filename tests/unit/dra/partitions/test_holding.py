@@ -87,7 +87,7 @@ def test_stopped_runtime_id_is_superseded() -> None:
     assert str(refusal.value) == Mentions("container train of pod research/two-workers-0 (9f3d6c0e4b6a) was stopped")
 
 
-def test_request_of_a_live_container_is_refused_naming_both() -> None:
+def test_request_of_a_live_container_is_rejected_naming_both() -> None:
     with pytest.raises(PreconditionFailed) as refusal:
         ensure(holders(HOLDER, live=frozenset({OTHER})))
 
@@ -98,7 +98,7 @@ def test_request_of_a_live_container_is_refused_naming_both() -> None:
     )
 
 
-def test_one_shared_request_of_several_is_enough_to_refuse() -> None:
+def test_one_shared_request_of_several_causes_a_rejection() -> None:
     both = replace(HOLDER, grants=(SERVER.grant.key, TRAINER.grant.key))
 
     with pytest.raises(PreconditionFailed, match="needs request server of claim"):

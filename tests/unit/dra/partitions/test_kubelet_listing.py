@@ -48,7 +48,7 @@ def test_device_that_kubelet_lists_is_confirmed(result: PreparedVgpu, listed: Li
         (UNSHARED, LISTED),
     ],
 )
-def test_device_of_which_kubelet_lists_another_is_refused(result: PreparedVgpu, listed: ListedDevice) -> None:
+def test_device_that_differs_from_kubelets_listing_is_rejected(result: PreparedVgpu, listed: ListedDevice) -> None:
     with pytest.raises(PermissionRefused, match="presents a grant of request trainer"):
         validate_listing(FACTS, [result], claim=CLAIM, listing=listing(listed))
 
@@ -58,7 +58,7 @@ def test_every_result_must_be_listed() -> None:
         validate_listing(FACTS, [TRAINER, SERVER], claim=CLAIM, listing=listing(LISTED))
 
 
-def test_container_that_kubelet_does_not_list_is_told_apart() -> None:
+def test_container_that_kubelet_does_not_list_is_distinguished() -> None:
     told = listing(LISTED, container="other")
 
     assert validate_listing(FACTS, [TRAINER], claim=CLAIM, listing=told) is KubeletConfirmation.UNLISTED

@@ -57,7 +57,7 @@ async def test_container_that_kubelet_lists_is_confirmed_and_counted() -> None:
     assert bench.count("confirmed") == 1
 
 
-async def test_container_that_kubelet_contradicts_is_refused_and_counted() -> None:
+async def test_container_that_kubelet_contradicts_is_rejected_and_counted() -> None:
     bench = Bench(DISAGREES)
 
     with pytest.raises(PermissionRefused, match="belongs to another container"):

@@ -1,4 +1,4 @@
-"""Which files of the enforcement library let a container keep its limits. The bytes of the library are those of real builds."""
+"""Which files of the enforcement library can enforce a container's limits. The bytes of the library are those of real builds."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_library_with_our_magic_number_and_another_layout_is_rejected_until_it_i
         (elf(b"last year's", machine="x86_64"), "is too old for this driver's limits file format, and would ignore the limits"),
     ],
 )
-def test_library_without_which_a_container_would_have_the_whole_gpu_is_refused(
+def test_library_that_would_let_a_container_use_the_whole_gpu_is_rejected(
     node: DraTree, content: bytes, words: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node.node.check_library_set()
@@ -75,14 +75,14 @@ def test_library_without_which_a_container_would_have_the_whole_gpu_is_refused(
     assert refused(node) == f"{node.agent.library} {words}; {NEEDED}"
 
 
-def test_old_library_for_arm_is_refused(node: DraTree, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_old_library_for_arm_is_rejected(node: DraTree, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("platform.machine", lambda: "aarch64")
     install(node, elf(ARM[:8], machine="aarch64"))  # another number with the same lower half
 
     assert refused(node) == Mentions("too old")
 
 
-def test_preload_list_that_names_another_library_is_refused(node: DraTree) -> None:
+def test_preload_list_that_names_another_library_is_rejected(node: DraTree) -> None:
     Path(node.agent.preload_list).write_text("/usr/lib/libjemalloc.so\n")
 
     assert refused(node) == (
@@ -93,7 +93,7 @@ def test_preload_list_that_names_another_library_is_refused(node: DraTree) -> No
 
 @pytest.mark.parametrize("file", ["libvgpu-control.so", "ld.so.preload", "registry/device-client"])
 @pytest.mark.parametrize("mode", [0o700, 0o705, 0o055])
-def test_file_that_some_user_cannot_use_is_refused(node: DraTree, file: str, mode: int) -> None:
+def test_file_that_some_user_cannot_use_is_rejected(node: DraTree, file: str, mode: int) -> None:
     """That user's loader would continue without it. A container without runAsGroup has root's group."""
     path = Path(node.agent.root) / file
     path.chmod(mode)

@@ -171,18 +171,18 @@ def test_limits_have_the_cuda_version_or_the_librarys_default(reported: tuple[in
     assert limits(TRAINER, inventory=replace(INVENTORY, cuda_version=reported)).cuda_version == expected
 
 
-def test_gpu_that_is_gone_is_refused() -> None:
+def test_gpu_that_is_gone_is_rejected() -> None:
     with pytest.raises(PreconditionFailed, match=r"000000000005 of request trainer.*no longer on this node"):
         limits(TRAINER, inventory=replace(INVENTORY, gpus=(h100(0),)))
 
 
-def test_gpu_that_was_partitioned_since_is_refused() -> None:
-    """Whoever switched MIG on found it idle: the claim was prepared, and its container not running just then."""
+def test_gpu_that_was_partitioned_since_is_rejected() -> None:
+    """The GPU was idle when MIG was enabled: the claim was prepared, but its container was not running."""
     with pytest.raises(PreconditionFailed, match="MIG mode"):
         limits(TRAINER, inventory=replace(INVENTORY, gpus=(replace(h100(5), is_mig=True),)))
 
 
-def test_gpu_whose_index_has_no_slot_now_is_refused() -> None:
+def test_gpu_whose_new_index_has_no_slot_is_rejected() -> None:
     """The index may change at a reboot; a GPU without a slot would be seen without limits."""
     moved = replace(h100(5), index=16)
 

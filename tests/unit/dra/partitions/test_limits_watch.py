@@ -1,4 +1,4 @@
-"""Whether the node can keep limits, while the files of the enforcement library and the driver change under a running process."""
+"""Whether the node can enforce limits, while the library files and the driver change under a running process."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ async def test_library_that_comes_and_goes_is_noticed_without_a_restart(node: Dr
     assert changes == [fault, None, fault]
 
 
-async def test_node_that_gives_away_no_shares_needs_no_library(node: DraTree) -> None:
+async def test_node_that_publishes_no_shares_needs_no_library(node: DraTree) -> None:
     watch = LimitsWatch(node.node.check_limits, Workers(), on_change=lambda: None)
     node.node.rules = replace(node.node.rules, has_shares=False)
     os.unlink(node.agent.library)

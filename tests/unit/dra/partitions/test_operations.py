@@ -115,7 +115,7 @@ def test_ensure_of_a_replaced_runtime_id_is_superseded(node: DraTree, facts: Con
     assert node.binding().runtime_id == NEXT_RUNTIME_ID
 
 
-def test_refused_container_leaves_no_partition(node: DraTree, facts: ContainerFacts) -> None:
+def test_rejected_container_leaves_no_partition(node: DraTree, facts: ContainerFacts) -> None:
     before = node.snapshot()
 
     with pytest.raises(PermissionRefused):
@@ -127,12 +127,12 @@ def test_refused_container_leaves_no_partition(node: DraTree, facts: ContainerFa
 
 
 @pytest.mark.usefixtures("record")
-def test_grant_with_another_nonce_is_refused(node: DraTree) -> None:
+def test_grant_with_another_nonce_is_rejected(node: DraTree) -> None:
     with pytest.raises(PermissionRefused, match="was not issued by Prepare"):
         node.partitions.ensure(FACTS, session=SESSION)
 
 
-def test_disk_that_refuses_leaves_no_half_partition(
+def test_disk_error_leaves_no_partial_partition(
     node: DraTree, facts: ContainerFacts, full_disk: Callable[[int], AbstractContextManager[None]]
 ) -> None:
     before = node.files()
@@ -196,7 +196,7 @@ def test_repeated_start_writes_nothing(
     assert node.snapshot() == before
 
 
-def test_start_of_a_container_without_a_partition_is_refused(node: DraTree) -> None:
+def test_start_of_a_container_without_a_partition_is_rejected(node: DraTree) -> None:
     with pytest.raises(PermissionRefused) as refusal:
         node.partitions.record_start(RUNTIME_ID, 41)
 
@@ -213,7 +213,7 @@ def test_start_of_a_stopped_container_is_superseded(node: DraTree, facts: Contai
     assert str(refusal.value) == "container train of pod research/two-workers-0 was stopped; it cannot start again"
 
 
-def test_process_outside_the_containers_cgroup_is_refused(node: DraTree, facts: ContainerFacts) -> None:
+def test_process_outside_the_containers_cgroup_is_rejected(node: DraTree, facts: ContainerFacts) -> None:
     node.partitions.ensure(facts, session=SESSION)
     node.run_container(OTHER_ID, POD, [43])
 
@@ -222,7 +222,7 @@ def test_process_outside_the_containers_cgroup_is_refused(node: DraTree, facts: 
             node.partitions.record_start(RUNTIME_ID, pid)
 
 
-def test_process_in_another_pods_cgroup_is_refused(node: DraTree, facts: ContainerFacts) -> None:
+def test_process_in_another_pods_cgroup_is_rejected(node: DraTree, facts: ContainerFacts) -> None:
     node.partitions.ensure(facts, session=SESSION)
     node.run_container(RUNTIME_ID, OTHER_POD, [43])
 
@@ -235,7 +235,7 @@ def test_process_in_another_pods_cgroup_is_refused(node: DraTree, facts: Contain
     )
 
 
-def test_start_with_another_mount_table_is_refused_and_records_nothing(node: DraTree, facts: ContainerFacts) -> None:
+def test_start_with_another_mount_table_is_rejected_and_records_nothing(node: DraTree, facts: ContainerFacts) -> None:
     assigned = node.partitions.ensure(facts, session=SESSION)
     mounts = [m for m in node.container_mounts(assigned.mounts) if m.destination != "/tmp/.vgpu_lock/"]
     node.run_container(RUNTIME_ID, POD, [41], mounts=mounts)
@@ -246,7 +246,7 @@ def test_start_with_another_mount_table_is_refused_and_records_nothing(node: Dra
     assert not claims_path(node, f"{CONFIG}/pids.config").exists()
 
 
-def test_start_with_too_many_mounts_is_refused(node: DraTree, facts: ContainerFacts) -> None:
+def test_start_with_too_many_mounts_is_rejected(node: DraTree, facts: ContainerFacts) -> None:
     assigned = node.partitions.ensure(facts, session=SESSION)
     volumes = [Mount(destination=f"/data/{number}", source="/vol") for number in range(2048)]
     node.run_container(RUNTIME_ID, POD, [41], mounts=[*node.container_mounts(assigned.mounts), *volumes])
@@ -306,7 +306,9 @@ def test_list_is_renamed_into_the_mounted_directory(node: DraTree, facts: Contai
 
 
 @pytest.mark.parametrize("runtime_id", [NEXT_RUNTIME_ID, RUNTIME_ID])
-def test_pids_of_who_does_not_hold_the_partition_are_refused(node: DraTree, facts: ContainerFacts, runtime_id: RuntimeId) -> None:
+def test_pids_of_a_container_that_does_not_hold_the_partition_are_rejected(
+    node: DraTree, facts: ContainerFacts, runtime_id: RuntimeId
+) -> None:
     node.partitions.ensure(facts, session=SESSION)
     node.partitions.stop(RUNTIME_ID)
 
@@ -341,7 +343,7 @@ def test_stop_frees_the_request_and_keeps_the_directory(node: DraTree, facts: Co
     assert claims_path(node, f"{CONFIG}/vgpu.config").exists()
 
 
-def test_remove_throws_the_directory_away(node: DraTree, facts: ContainerFacts) -> None:
+def test_remove_discards_the_directory(node: DraTree, facts: ContainerFacts) -> None:
     node.partitions.ensure(facts, session=SESSION)
 
     node.partitions.remove(RUNTIME_ID)
@@ -353,7 +355,7 @@ def test_remove_throws_the_directory_away(node: DraTree, facts: ContainerFacts) 
 
 
 def test_release_of_an_unknown_id_succeeds_and_its_late_ensure_does_not(node: DraTree, facts: ContainerFacts) -> None:
-    """The runtime sends both after a create that was refused."""
+    """The runtime sends both after a create that was rejected."""
     node.partitions.stop(RUNTIME_ID)
     node.partitions.remove(RUNTIME_ID)
 

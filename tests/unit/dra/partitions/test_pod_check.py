@@ -1,4 +1,4 @@
-"""What a pod may ask for beside a share of a GPU where nobody shows us its containers."""
+"""What a pod may request besides a share of a GPU, on a node where the runtime does not report its containers."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def check(container: ConsumerContainer, *, allows_privileged: bool = False) -> N
         ),
     ],
 )
-def test_container_that_could_lift_its_limits_is_refused(container: ConsumerContainer, words: str) -> None:
+def test_container_that_could_lift_its_limits_is_rejected(container: ConsumerContainer, words: str) -> None:
     with pytest.raises(PreconditionFailed) as refusal:
         check(container)
 

@@ -130,7 +130,7 @@ async def test_kubelet_before_1_34_is_an_error_with_its_words(short_dir: Path, c
     await kubelet.stop()
 
 
-async def test_pod_that_kubelet_does_not_know_is_told_apart(short_dir: Path, client: PodResourcesClient) -> None:
+async def test_pod_that_kubelet_does_not_know_is_distinguished(short_dir: Path, client: PodResourcesClient) -> None:
     kubelet = PodResources(short_dir, ClaimCache(), release="1.37")
     await kubelet.start()
 
@@ -149,7 +149,7 @@ async def test_pod_that_kubelet_does_not_know_is_told_apart(short_dir: Path, cli
         (Status.UNAVAILABLE, KubeletConfirmation.ERROR),
     ],
 )
-async def test_each_refusal_of_kubelet_is_told_apart(
+async def test_each_kubelet_error_is_distinguished(
     client: PodResourcesClient, kubelet: PodResources, status: Status, expected: KubeletConfirmation
 ) -> None:
     kubelet.fails_with = status
@@ -157,7 +157,7 @@ async def test_each_refusal_of_kubelet_is_told_apart(
     assert await word(client) is expected
 
 
-async def test_more_calls_than_kubelet_answers_are_busy_and_it_is_asked_again(
+async def test_calls_beyond_kubelets_rate_limit_are_sent_and_reported_as_busy(
     client: PodResourcesClient, kubelet: PodResources
 ) -> None:
     burst = [await client.get(POD, TRAIN) for _ in range(12)]
@@ -166,7 +166,7 @@ async def test_more_calls_than_kubelet_answers_are_busy_and_it_is_asked_again(
     assert kubelet.calls == 12
 
 
-async def test_no_socket_is_away(client: PodResourcesClient) -> None:
+async def test_missing_socket_counts_as_unavailable(client: PodResourcesClient) -> None:
     assert await word(client) is KubeletConfirmation.AWAY
 
 
@@ -182,7 +182,7 @@ async def test_kubelet_that_restarts_is_asked_at_its_new_socket(
     assert isinstance(await client.get(POD, TRAIN), KubeletListing)
 
 
-async def test_hung_kubelet_is_not_asked_again_for_ten_seconds(
+async def test_hung_kubelet_is_not_called_for_ten_seconds(
     client: PodResourcesClient, kubelet: PodResources, clock: Clock
 ) -> None:
     kubelet.is_hung = True
@@ -203,9 +203,7 @@ async def test_hung_kubelet_is_not_asked_again_for_ten_seconds(
     assert kubelet.calls == 2
 
 
-async def test_kubelet_that_is_well_again_is_asked_each_time(
-    client: PodResourcesClient, kubelet: PodResources, clock: Clock
-) -> None:
+async def test_recovered_kubelet_is_called_each_time(client: PodResourcesClient, kubelet: PodResources, clock: Clock) -> None:
     kubelet.is_hung = True
     assert await word(client) is KubeletConfirmation.TIMEOUT
     kubelet.is_hung = False
@@ -227,5 +225,5 @@ async def test_devices_of_device_plugins_are_told_of_all_pods(client: PodResourc
     }
 
 
-async def test_no_devices_are_told_while_kubelet_is_away(client: PodResourcesClient) -> None:
+async def test_no_devices_are_reported_while_kubelet_is_unavailable(client: PodResourcesClient) -> None:
     assert await client.plugin_devices() is None

@@ -30,7 +30,7 @@ class InterruptedTree(ClaimsTree):
 
 
 class AskedProcfs(Procfs):
-    """/proc and the cgroups, which keep whose processes were asked for."""
+    """/proc and the cgroups, which record whose processes were queried."""
 
     asked: list[RuntimeId]
 
@@ -100,7 +100,7 @@ def test_containers_that_have_no_process_yet_are_left_alone_at_synchronize(node:
     assert node.snapshot() == before
 
 
-def test_restart_in_place_does_not_ask_for_the_processes_of_its_predecessor(node: DraTree, facts: ContainerFacts) -> None:
+def test_restart_in_place_does_not_query_the_processes_of_its_predecessor(node: DraTree, facts: ContainerFacts) -> None:
     """Those may be many cgroups, and the partition changes hands whatever is in them."""
     procfs = AskedProcfs(proc_root=node.proc, cgroup_root=node.cgroups)
     procfs.asked = []

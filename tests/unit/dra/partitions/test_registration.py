@@ -66,7 +66,7 @@ def test_repeated_registration_writes_nothing(node: DraTree, record: ClaimRecord
     assert node.snapshot() == before
 
 
-def test_second_live_container_is_refused_with_both_names(node: DraTree, record: ClaimRecord) -> None:
+def test_second_live_container_is_rejected_with_both_names(node: DraTree, record: ClaimRecord) -> None:
     run(node, record, "server")
     warm = replace(CALLER, container=ContainerName("warm"))
     node.eager_bindings.bind(uuid_of(record, SERVE_PARTITION.name), warm)
@@ -84,7 +84,7 @@ def test_second_live_container_is_refused_with_both_names(node: DraTree, record:
 
 
 def test_app_container_follows_the_init_container_that_has_ended(node: DraTree, record: ClaimRecord) -> None:
-    """Nobody tells of ends without NRI: the cgroup does."""
+    """Without NRI, exits are not reported. The cgroup shows them."""
     run(node, record, "server")
     node.eager_bindings.bind(uuid_of(record, SERVE_PARTITION.name), replace(CALLER, container=UNNAMED))
     node.end_container(RUNTIME_ID, POD)
@@ -104,7 +104,7 @@ def test_app_container_follows_the_init_container_that_has_ended(node: DraTree, 
     assert Path(node.agent.pids(*place)).read_bytes() == b"51\n"
 
 
-def test_container_of_another_pod_with_a_copied_uuid_is_refused(node: DraTree, record: ClaimRecord) -> None:
+def test_container_of_another_pod_with_a_copied_uuid_is_rejected(node: DraTree, record: ClaimRecord) -> None:
     facts = shown(record, name="train", runtime_id=RUNTIME_ID, requests=("trainer",))
     node.run_container(RUNTIME_ID, OTHER_POD, [41], mounts=facts.mounts)
     before = node.snapshot()
@@ -127,7 +127,7 @@ def test_pod_is_the_kernels_word(node: DraTree, record: ClaimRecord) -> None:
         node.eager_bindings.bind(uuid_of(record, TRAIN_PARTITION.name), CALLER)
 
 
-def test_container_of_the_pod_that_has_no_such_request_is_refused(node: DraTree, record: ClaimRecord) -> None:
+def test_container_of_the_pod_that_has_no_such_request_is_rejected(node: DraTree, record: ClaimRecord) -> None:
     run(node, record, "trainer")
 
     with pytest.raises(PermissionRefused, match="that was created for serve, warm of pod"):
@@ -145,7 +145,7 @@ def test_container_that_does_not_say_who_it_is_must_see_the_partition_that_it_re
 
 
 @pytest.mark.usefixtures("record")
-def test_unknown_uuid_is_refused_without_repeating_it(node: DraTree) -> None:
+def test_unknown_uuid_is_rejected_without_repeating_it(node: DraTree) -> None:
     with pytest.raises(PermissionRefused) as refusal:
         node.eager_bindings.bind(RegisterUuid("6d0c1c5e-0e4b-4a7d-8a52-4f2a70f3c009"), CALLER)
 
@@ -243,7 +243,7 @@ def test_container_created_by_an_earlier_version_is_bound_when_nri_tells_of_it(n
     assert binding.is_started
 
 
-def test_library_that_is_none_of_ours_is_still_refused(node: DraTree, record: ClaimRecord) -> None:
+def test_foreign_library_is_still_rejected(node: DraTree, record: ClaimRecord) -> None:
     facts = shown(record, name="train", runtime_id=RUNTIME_ID, requests=("trainer",))
     hollow = [replace(m, source="/srv/hollow.so") if m.destination == LIBRARY else m for m in facts.mounts]
     node.run_container(RUNTIME_ID, POD, (41,), mounts=hollow)
@@ -252,11 +252,11 @@ def test_library_that_is_none_of_ours_is_still_refused(node: DraTree, record: Cl
         node.eager_bindings.bind(uuid_of(record, TRAIN_PARTITION.name), CALLER)
 
 
-# What changes while it is looked at
+# What changes while it is checked
 
 
 def test_process_that_has_ended_says_nothing_of_its_container(node: DraTree, record: ClaimRecord) -> None:
-    """A zombie still has a cgroup. Refused for good, every other process of the container that waits with it would end."""
+    """A zombie still has a cgroup. A permanent rejection would terminate the container's other waiting processes."""
     run(node, record, "trainer")
     (node.proc / "41" / "mountinfo").write_text("")
 

@@ -116,7 +116,7 @@ def test_scratch_of_a_container_that_an_earlier_version_made_passes() -> None:
     check(re.sub(r"111[789] 0:", "1102 0:", "".join(lines)))
 
 
-def test_scratch_without_its_tmpfs_is_refused() -> None:
+def test_scratch_without_its_tmpfs_is_rejected() -> None:
     table = "".join(line for line in TABLE.splitlines(keepends=True) if " 0:126 " not in line)
 
     assert refused(table) == Mentions("/tmp/.vgpu_lock", "not the expected", "ext4 8:1 /vol/etc/vgpu-manager/scratch")
@@ -135,14 +135,14 @@ def test_container_keeps_the_library_that_an_earlier_version_mounted() -> None:
     check(TABLE.replace("libvgpu-control.so /etc", "libvgpu-control.so.v1.0.0 /etc"))
 
 
-def test_limits_that_were_replaced_are_refused() -> None:
-    """A partition's directory that is made anew belongs to another container."""
+def test_limits_that_were_replaced_are_rejected() -> None:
+    """A recreated partition directory belongs to another container."""
     table = TABLE.replace(f"{PARTITION}/config ", f"{PARTITION}/config//deleted ")
 
     assert refused(table) == Mentions("/etc/vgpu-manager/config", "not the expected")
 
 
-def test_volume_that_came_through_a_link_of_the_image_onto_our_limits_is_refused() -> None:
+def test_volume_mounted_over_our_limits_through_an_image_symlink_is_rejected() -> None:
     table = TABLE + "1200 1109 8:1 /vol/pods/evil /etc/vgpu-manager/config rw - ext4 /dev/sda1 rw\n"
 
     assert refused(table) == Mentions(
@@ -150,13 +150,13 @@ def test_volume_that_came_through_a_link_of_the_image_onto_our_limits_is_refused
     )
 
 
-def test_volume_over_the_parent_is_refused() -> None:
+def test_volume_over_the_parent_is_rejected() -> None:
     table = TABLE + "1200 1102 8:1 /vol/pods/evil /etc rw - ext4 /dev/sda1 rw\n"
 
     assert refused(table) == Mentions("/etc/vgpu-manager", "not the expected", "ext4 8:1 /vol/pods/evil mounted at /etc:")
 
 
-def test_another_partitions_limits_are_refused() -> None:
+def test_another_partitions_limits_are_rejected() -> None:
     other = PARTITION.replace("_train", "_serve")
 
     assert refused(TABLE.replace(PARTITION, other)) == Mentions(
@@ -164,7 +164,7 @@ def test_another_partitions_limits_are_refused() -> None:
     )
 
 
-def test_same_path_of_another_file_system_is_refused() -> None:
+def test_same_path_of_another_file_system_is_rejected() -> None:
     table = TABLE.replace(f"8:1 /vol{PARTITION}/config", f"8:2 /vol{PARTITION}/config")
 
     assert refused(table) == Mentions("/etc/vgpu-manager/config", "not the expected", "ext4 8:2")
@@ -210,31 +210,31 @@ def test_private_files_are_rejected_also_below_one_of_our_mounts() -> None:
     assert refused(TABLE.replace("1108 1102", f"{hidden}1108 1107")) == Mentions("/vol/etc/vgpu-manager/claims", "exposes")
 
 
-def test_scratch_that_a_link_in_a_shared_tmp_led_elsewhere_is_refused() -> None:
+def test_scratch_redirected_by_a_symlink_in_a_shared_tmp_is_rejected() -> None:
     """runc follows the link and mounts our tmpfs at its target, which leaves the destination bare."""
     table = TABLE.replace(" /tmp/.vgpu_lock ", " /data/elsewhere ")
 
     assert refused(table) == Mentions(f"{WHO}: /tmp/.vgpu_lock", "not the expected", "overlay 0:121 / mounted at /:")
 
 
-def test_scratch_that_is_no_tmpfs_is_refused() -> None:
+def test_scratch_that_is_not_a_tmpfs_is_rejected() -> None:
     table = TABLE.replace("0:127 / /tmp/.vmem_node rw - tmpfs tmpfs", "8:1 /vol/x /tmp/.vmem_node rw - ext4 /dev/sda1")
 
     assert refused(table) == Mentions("/tmp/.vmem_node", "not the expected", "ext4 8:1 /vol/x")
 
 
-def test_scratch_that_is_a_folder_of_a_tmpfs_is_refused() -> None:
+def test_scratch_that_is_a_folder_of_a_tmpfs_is_rejected() -> None:
     table = TABLE.replace("0:128 / /tmp/.sm_node", "0:128 /shared /tmp/.sm_node")
 
     assert refused(table) == Mentions("/tmp/.sm_node", "not the expected", "tmpfs 0:128 /shared")
 
 
 @pytest.mark.parametrize("destination", ["/etc/vgpu-manager/config", "/etc/ld.so.preload", "/tmp/.sm_node"])
-def test_missing_mount_is_refused(destination: str) -> None:
+def test_missing_mount_is_rejected(destination: str) -> None:
     assert refused(without(destination)) == Mentions(f"{destination}", "not the expected")
 
 
-def test_empty_table_is_refused() -> None:
+def test_empty_table_is_rejected() -> None:
     assert refused("") == Mentions("/etc/vgpu-manager", "not the expected", "no mount at all")
 
 
@@ -247,7 +247,7 @@ def test_empty_table_is_refused() -> None:
         (1112, "/tmp/.vgpu_lock/x"),
     ],
 )
-def test_further_mount_below_ours_is_refused(parent: int, path: str) -> None:
+def test_further_mount_below_ours_is_rejected(parent: int, path: str) -> None:
     table = TABLE + f"1200 {parent} 8:1 /vol/pods/evil {path} rw - ext4 /dev/sda1 rw\n"
 
     assert refused(table) == f"{WHO}: unexpected mount at {path}: ext4 8:1 /vol/pods/evil mounted at {path}; remove the volume"
@@ -265,7 +265,7 @@ def test_further_mount_below_ours_is_refused(parent: int, path: str) -> None:
         "8:1 /vol/var/lib/kubelet /kubelet",
     ],
 )
-def test_volume_that_reaches_the_nodes_own_files_is_refused_whatever_path_it_came_by(shown: str) -> None:
+def test_volume_that_reaches_private_node_files_is_rejected_by_any_path(shown: str) -> None:
     device, root, place = shown.split()
     table = TABLE + f"1200 1102 {shown} ro - some x rw\n"
 
@@ -289,7 +289,7 @@ def volumes(count: int, *, name: str = "") -> str:
     return "".join(f"{2000 + i} 1102 8:1 /vol/{i} /data/{name}{i} rw - ext4 x rw\n" for i in range(count))
 
 
-def test_table_with_2048_mounts_is_read_and_a_larger_one_is_refused() -> None:
+def test_table_with_2048_mounts_is_read_and_a_larger_one_is_rejected() -> None:
     most = TABLE + volumes(2048 - len(TABLE.splitlines()))
 
     assert len(start_check.parse_mount_table(most.encode(), who=WHO)) == 2048
@@ -298,7 +298,7 @@ def test_table_with_2048_mounts_is_read_and_a_larger_one_is_refused() -> None:
     assert str(refusal.value) == Mentions(f"{WHO} has 2049 mounts", "limit", "2048")
 
 
-def test_few_mounts_with_very_long_paths_are_refused() -> None:
+def test_few_mounts_with_very_long_paths_are_rejected() -> None:
     table = (TABLE + volumes(1100, name="x" * 4000)).encode()
 
     with pytest.raises(PreconditionFailed) as refusal:

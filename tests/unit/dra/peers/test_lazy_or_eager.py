@@ -135,7 +135,7 @@ async def test_a_claim_whose_patience_ends_is_assigned_without_nri(
     assert await assigning.choose() == reason
 
 
-async def test_a_node_that_requires_nri_refuses_a_claim_instead_of_making_it_eager(
+async def test_a_node_that_requires_nri_rejects_a_claim_instead_of_making_it_eager(
     lease: NriLease, clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     choosing = ModeChooser(lease, is_nri_supported=True, is_nri_required=True, clock=clock)

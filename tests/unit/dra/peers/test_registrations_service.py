@@ -1,4 +1,4 @@
-"""registry's calls: a refusal is counted and logged as that of any other call."""
+"""registry's calls: a rejection is counted and logged as that of any other call."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def service_of(node: DraTree, metrics: Metrics, *gpu_users: int) -> Registration
         ("bind_partition", lambda service: service.bind_partition(REGISTRANT)),
     ],
 )
-async def test_refusal_is_counted_and_its_log_line_is_whole(
+async def test_rejection_is_counted_and_logged_completely(
     node: DraTree, operation: str, call: Callable[[RegistrationsService], Awaitable[object]]
 ) -> None:
     metrics = Metrics()

@@ -39,7 +39,7 @@ def test_list_that_begins_again_has_nothing_of_the_first_try() -> None:
 
 
 @pytest.mark.parametrize("late", [part("c", sent_before=2), part("c", sent_before=1, session=8)])
-def test_part_without_those_before_it_is_refused(late: partitions.SynchronizeRequest) -> None:
+def test_part_without_its_predecessors_is_rejected(late: partitions.SynchronizeRequest) -> None:
     """dra-plugin or nri-plugin was restarted meanwhile."""
     listed = SessionList()
     listed.add(part("a", more=True))

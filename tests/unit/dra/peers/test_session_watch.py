@@ -38,7 +38,7 @@ async def test_absence_of_two_minutes_is_told_once_for_each_episode() -> None:
     assert watch.fault is None
 
 
-async def test_pod_that_keeps_nri_plugin_away_is_named_until_it_is_back() -> None:
+async def test_pod_that_prevents_nri_plugin_from_connecting_is_named_until_it_connects() -> None:
     now, renewed, told = [1000.0], [1000.0], Told()
     pods = ("research/a (1)", "research/b (2)", "research/c (3)", "research/d (4)")
     watch = SessionWatch(lambda: renewed[0], told, lambda: pods, is_nri_required=True, clock=lambda: now[0])

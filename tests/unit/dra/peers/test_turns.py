@@ -115,7 +115,7 @@ def unprepare(services: Services, node: DraTree) -> Awaitable[object]:
 
 
 async def test_claims_of_one_pod_leave_threads_for_others(node: DraTree, services: Services, virtual_time: VirtualTime) -> None:
-    """kubelet asks for all claims of a pod in one call. A pod may have any number of them."""
+    """kubelet prepares all claims of a pod in one call. A pod may have any number of them."""
     uids = [f"{number:08d}-8f0a-4f57-9d0e-6a6d1b2c7e10" for number in range(8)]
     with ExitStack() as writes:
         for uid in uids:  # as by writes to a slow disk

@@ -1,4 +1,4 @@
-"""Messages as values: what the decoders let through is refused here, naming the field."""
+"""Messages as values: what the decoders let through is rejected here, naming the field."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def _grant(value: str) -> Callable[[partitions.Container], None]:
         (_grant("x"), "env VGPU_GRANT_4e2893ec0fa33030: claim uid is 'x'; expected a lower-case UUID"),
     ],
 )
-def test_malformed_container_is_refused_naming_the_field(change: Callable[[partitions.Container], None], words: str) -> None:
+def test_malformed_container_is_rejected_naming_the_field(change: Callable[[partitions.Container], None], words: str) -> None:
     message = container()
     change(message)
 
@@ -114,7 +114,7 @@ def test_replayed_container_with_a_malformed_grant_has_no_facts() -> None:
     assert wire.replayed(container()).facts == FACTS
 
 
-def test_replayed_container_without_an_id_is_refused() -> None:
+def test_replayed_container_without_an_id_is_rejected() -> None:
     message = container()
     message.runtime_id = "x"
 
@@ -122,7 +122,7 @@ def test_replayed_container_without_an_id_is_refused() -> None:
         wire.replayed(message)
 
 
-def test_session_zero_is_refused_for_it_means_none() -> None:
+def test_session_zero_is_rejected_because_it_means_no_session() -> None:
     with pytest.raises(MalformedInput, match=r"^session is 0; expected CLOCK_BOOTTIME in ns"):
         wire.session(0)
 
@@ -189,7 +189,7 @@ def test_field_of_another_wire_type_really_comes_through_the_decoder() -> None:
         ({"runtime_id": "x"}, "runtime container id is 'x'; expected 64 lower-case hex digits"),
     ],
 )
-def test_malformed_holder_is_refused_naming_the_field(fields: dict[str, object], words: str) -> None:
+def test_malformed_holder_is_rejected_naming_the_field(fields: dict[str, object], words: str) -> None:
     with pytest.raises(MalformedInput) as refusal:
         wire.holder(pids_request(**fields))
 
@@ -204,6 +204,6 @@ def test_claims_of_a_call_are_messages_with_a_uid() -> None:
 
 
 @pytest.mark.parametrize("asked", [5, None, [5], [dra_v1.Claim().parse(b"\x10\x05")]])
-def test_claims_of_another_wire_type_are_refused(asked: object) -> None:
+def test_claims_of_another_wire_type_are_rejected(asked: object) -> None:
     with pytest.raises(MalformedInput, match="claims is not a list of claims with a uid"):
         wire.claim_messages(asked)

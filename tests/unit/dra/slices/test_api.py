@@ -1,4 +1,4 @@
-"""How the API server is asked for its release and for a rehearsal, and what it means when the answer is none."""
+"""How the API server's release and a dry run are requested, and what an invalid response means."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ async def test_a_rehearsal_answers_what_would_be_stored_and_stores_nothing() -> 
     assert spec["devices"][0]["taints"][0]["key"] == "manager.nvidia.com/rehearsal"
 
 
-async def test_a_rehearsal_that_is_not_allowed_is_refused() -> None:
+async def test_forbidden_dry_run_is_rejected() -> None:
     server = ApiServer(node=NODE)
     server.fail_next("rehearse", 403)
 

@@ -105,7 +105,7 @@ def test_a_mig_device_of_the_whole_gpu_is_within_the_apis_limit() -> None:
     assert refusals(device) == []
 
 
-def test_an_oversubscribed_gpu_gives_away_more_and_no_share_computes_on_more_than_all_of_it() -> None:
+def test_oversubscribed_gpu_publishes_more_capacity_but_no_share_exceeds_the_whole_gpus_compute() -> None:
     device = device_documents.vgpu(h100(0), INVENTORY, ratios=Ratios(cores_percent=250, memory_percent=150))
 
     assert device["attributes"]["coreRatio"] == {"int": 250}
@@ -120,7 +120,7 @@ def test_an_oversubscribed_gpu_gives_away_more_and_no_share_computes_on_more_tha
     }
 
 
-def test_of_a_gpu_that_is_kept_in_part_a_share_has_no_more_than_is_given_away() -> None:
+def test_share_of_a_partly_reserved_gpu_is_limited_to_the_published_capacity() -> None:
     device = device_documents.vgpu(h100(0), INVENTORY, ratios=Ratios(cores_percent=50, memory_percent=10))
 
     assert device["capacity"]["cores"]["requestPolicy"]["default"] == "50"
@@ -128,7 +128,7 @@ def test_of_a_gpu_that_is_kept_in_part_a_share_has_no_more_than_is_given_away() 
     assert device["capacity"]["memory"]["value"] == "8155Mi"
 
 
-def test_where_one_percent_is_given_away_there_is_one_size_of_share() -> None:
+def test_gpu_that_publishes_one_percent_has_a_single_share_size() -> None:
     device = device_documents.vgpu(h100(0), INVENTORY, ratios=Ratios(cores_percent=1))
 
     assert device["capacity"]["cores"] == {

@@ -1,4 +1,4 @@
-"""Which devices are offered, which counters they consume, and which taints they get."""
+"""Which devices are published, which counters they consume, and which taints they get."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def offer(
 
 
 def names(found: devices.PublishedDevices) -> list[list[str]]:
-    return [[str(device["name"]) for device in one] for one in found.gpus]
+    return [[str(device["name"]) for device in group] for group in found.gpus]
 
 
 def partitioned(index: int, *migs: MigDevice) -> Gpu:
@@ -90,19 +90,19 @@ def test_a_gpu_in_mig_mode_is_its_mig_devices_each_at_the_cost_of_its_place() ->
 
 
 @pytest.mark.parametrize(("kind", "expected"), [(DeviceKind.VGPU, "vgpu-0"), (DeviceKind.GPU, "gpu-0")])
-def test_without_counters_a_gpu_is_of_one_kind_and_mig_devices_are_offered_all_the_same(kind: DeviceKind, expected: str) -> None:
+def test_without_counters_a_gpu_is_of_one_kind_and_mig_devices_are_still_published(kind: DeviceKind, expected: str) -> None:
     rules = PublishRules(kind_without_counters=kind)
 
     found = offer(h100(0), partitioned(1, mig(19, 0, 1)), features=WITHOUT_COUNTERS, rules=rules)
 
     assert names(found) == [[expected], ["gpu-1-mig-19-0-1"]]
     assert found.counter_sets == ()
-    assert all("consumesCounters" not in device for one in found.gpus for device in one)
+    assert all("consumesCounters" not in device for group in found.gpus for device in group)
 
 
 @pytest.mark.parametrize("kind", [DeviceKind.VGPU, DeviceKind.GPU])
 @pytest.mark.parametrize("features", [ALL, WITHOUT_COUNTERS])
-def test_a_node_without_shares_offers_whole_gpus_and_mig_devices(kind: DeviceKind, features: Features) -> None:
+def test_a_node_without_shares_publishes_whole_gpus_and_mig_devices(kind: DeviceKind, features: Features) -> None:
     rules = PublishRules(kind_without_counters=kind, has_shares=False)
 
     found = offer(h100(0), partitioned(1, mig(19, 0, 1)), features=features, rules=rules)
@@ -119,14 +119,14 @@ def test_a_node_without_shares_offers_whole_gpus_and_mig_devices(kind: DeviceKin
         # The cluster had counters, or the operator chose the other form, when the claim was made.
         (WITHOUT_COUNTERS, RULES, ["gpu-0", "vgpu-1"], [[], ["vgpu-1"]]),
         (WITHOUT_COUNTERS, PublishRules(kind_without_counters=DeviceKind.GPU), ["gpu-0", "vgpu-1"], [["gpu-0"], []]),
-        # Without its device nobody pays the counters of a running share.
+        # Without its device, nothing consumes the counters of a running share.
         (ALL, PublishRules(has_shares=False), ["vgpu-1"], [["gpu-0"], []]),
         # The GPU left MIG mode while a claim has a MIG device of it.
         (ALL, RULES, ["gpu-0-mig-19-2-1"], [[], ["vgpu-1", "gpu-1"]]),
         (WITHOUT_COUNTERS, RULES, ["gpu-10", "gpu-11-mig-19-2-1"], [["vgpu-0"], ["vgpu-1"]]),
     ],
 )
-def test_a_gpu_that_is_in_use_in_a_form_that_is_not_offered_any_more_is_not_offered_at_all(
+def test_gpu_in_use_in_a_form_that_is_no_longer_published_is_not_published_at_all(
     features: Features, rules: PublishRules, used: list[str], expected: list[list[str]]
 ) -> None:
     assert names(offer(h100(0), h100(1), features=features, rules=rules, used=used)) == expected
@@ -145,7 +145,7 @@ def test_shares_have_the_ratios_and_the_whole_gpu_has_not() -> None:
     assert (vgpu["capacity"]["memory"]["value"], gpu["capacity"]["memory"]["value"]) == ("163118Mi", "81559Mi")
 
 
-def test_shares_that_prepare_or_the_api_would_refuse_are_withheld_with_a_reason() -> None:
+def test_shares_that_prepare_or_the_api_would_reject_are_withheld_with_a_reason() -> None:
     found = offer(
         h100(15), h100(16), replace(h100(3), memory_bytes=256 * MIB), rules=PublishRules(ratios=Ratios(memory_percent=99))
     )
@@ -158,14 +158,14 @@ def test_shares_that_prepare_or_the_api_would_refuse_are_withheld_with_a_reason(
     )
 
 
-def test_a_node_that_keeps_no_limits_gives_away_whole_gpus_and_mig_devices_only() -> None:
-    """The shares stay in the slices. Otherwise the scheduler would give away the whole GPU over the shares that run on it."""
+def test_node_that_cannot_enforce_limits_allocates_only_whole_gpus_and_mig_devices() -> None:
+    """The shares stay in the slices. Otherwise the scheduler would allocate the whole GPU over the shares that run on it."""
     gpus = replace(INVENTORY, gpus=(h100(0), partitioned(1, mig(19, 0, 1))))
 
     found = devices.plan_devices(gpus, rules=PublishRules(keeps_limits=False), features=ALL, taints={gpu_uuid(0): (BENIGN,)})
 
     benign = {"key": "manager.nvidia.com/xid", "value": "13", "effect": "None"}
-    assert [(device["name"], device.get("taints")) for one in found.gpus for device in one] == [
+    assert [(device["name"], device.get("taints")) for group in found.gpus for device in group] == [
         ("vgpu-0", [{"key": "manager.nvidia.com/limits-not-kept", "effect": "NoSchedule"}, benign]),
         ("gpu-0", [benign]),
         ("gpu-1-mig-19-0-1", None),
@@ -180,7 +180,7 @@ def test_a_node_that_keeps_no_limits_gives_away_whole_gpus_and_mig_devices_only(
         (replace(WITHOUT_COUNTERS, has_taints=False), DeviceKind.GPU, [["gpu-0"], ["gpu-1-mig-19-0-1"]]),
     ],
 )
-def test_without_taints_the_shares_that_keep_no_limits_are_withdrawn(
+def test_without_taints_the_shares_with_unenforceable_limits_are_withdrawn(
     features: Features, kind: DeviceKind, expected: list[list[str]]
 ) -> None:
     gpus = replace(INVENTORY, gpus=(h100(0), partitioned(1, mig(19, 0, 1))))
@@ -208,7 +208,7 @@ def test_a_taint_is_on_every_device_of_its_gpu_and_on_no_other() -> None:
 
     xid = {"key": "manager.nvidia.com/xid", "value": "79", "effect": "NoSchedule"}
     lost = {"key": "manager.nvidia.com/gpu-lost", "effect": "NoSchedule"}
-    assert [[device.get("taints") for device in one] for one in found.gpus] == [[[xid, lost]] * 2, [[lost]], [None, None]]
+    assert [[device.get("taints") for device in group] for group in found.gpus] == [[[xid, lost]] * 2, [[lost]], [None, None]]
 
 
 def test_a_taint_that_only_tells_is_left_out_where_the_cluster_does_not_know_the_effect() -> None:
@@ -216,11 +216,11 @@ def test_a_taint_that_only_tells_is_left_out_where_the_cluster_does_not_know_the
 
     found = [offer(h100(0), features=features, taints={gpu_uuid(0): (BENIGN, XID)}) for features in (ALL, older)]
 
-    assert [[taint["value"] for taint in one.gpus[0][0]["taints"]] for one in found] == [["79", "13"], ["79"]]
+    assert [[taint["value"] for taint in advertised.gpus[0][0]["taints"]] for advertised in found] == [["79", "13"], ["79"]]
     assert "taints" not in offer(h100(0), features=older, taints={gpu_uuid(0): (BENIGN,)}).gpus[0][0]
 
 
-def test_without_taints_a_gpu_that_is_not_well_is_not_offered() -> None:
+def test_without_taints_an_unhealthy_gpu_is_not_published() -> None:
     features = replace(ALL, has_taints=False, has_informing_taints=False)
 
     found = offer(h100(0), h100(1), features=features, taints={gpu_uuid(0): (XID, LOST), gpu_uuid(1): (BENIGN,)})
@@ -247,7 +247,7 @@ def test_a_taint_of_a_mig_device_is_on_it_alone() -> None:
     )
 
 
-def test_of_too_many_taints_those_that_keep_claims_away_are_kept() -> None:
+def test_of_too_many_taints_those_that_block_claims_are_kept() -> None:
     many = tuple(replace(BENIGN, value=str(xid)) for xid in range(20))
 
     taints = offer(h100(0), taints={gpu_uuid(0): (*many, XID)}).gpus[0][0]["taints"]
@@ -255,7 +255,7 @@ def test_of_too_many_taints_those_that_keep_claims_away_are_kept() -> None:
     assert [taint["value"] for taint in taints] == ["79", *map(str, range(15))]
 
 
-def test_gpus_that_another_stack_has_are_not_offered_and_the_others_keep_their_places() -> None:
+def test_gpus_of_another_stack_are_not_published_and_the_others_keep_their_places() -> None:
     rules = PublishRules(owners=Owners(ours=GpuSelection(names=frozenset({"1", gpu_uuid(2)}))))
 
     assert names(offer(h100(0), h100(1), h100(2), rules=rules)) == [[], ["vgpu-1", "gpu-1"], ["vgpu-2", "gpu-2"]]
@@ -283,7 +283,7 @@ def test_every_pool_is_one_that_the_api_takes_and_the_scheduler_uses(
     contents = slices.contents(found.gpus, found.counter_sets)
     pool = {"name": "node-a", "generation": 1, "resourceSliceCount": len(contents)}
     stored: list[Any] = [{"spec": {"driver": "manager.nvidia.com", "nodeName": "node-a", "pool": pool, **c}} for c in contents]
-    assert [reason for one in stored for reason in slice_rules.refusals(one, release=(1, 37))] == []
+    assert [reason for resource_slice in stored for reason in slice_rules.refusals(resource_slice, release=(1, 37))] == []
     assert slice_rules.pool_faults(stored) == []
     # One slice for each GPU, so that what becomes of it changes one slice.
     assert len(contents) == (-(-len(inventory.gpus) // 8) if has_counters else 0) + max(len(inventory.gpus), 1)

@@ -1,4 +1,4 @@
-"""Which fields an API server keeps, judged by its release and by its answer to a rehearsal."""
+"""Which fields an API server keeps, as inferred from its release and from its response to a dry run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How the offer follows the claims that use the node's GPUs."""
+"""How the published devices follow the claims that use the node's GPUs."""
 
 from __future__ import annotations
 

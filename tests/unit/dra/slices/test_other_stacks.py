@@ -1,4 +1,4 @@
-"""Which Nodes and slices mean that another GPU stack gives away our GPUs, and what follows for devices and claims."""
+"""Which Nodes and slices mean that another GPU stack allocates our GPUs, and what follows for devices and claims."""
 
 from __future__ import annotations
 
@@ -118,17 +118,17 @@ def test_a_node_keeps_the_name_of_a_device_plugin_that_is_gone() -> None:
     assert not other_stacks.parse_node(node(**{"amd.com__gpu": "8"})).had_device_plugin
 
 
-def test_an_answer_that_is_no_node_is_refused() -> None:
+def test_response_that_is_not_a_node_is_rejected() -> None:
     with pytest.raises(MalformedInput, match=r"metadata\.uid is missing"):
         other_stacks.parse_node(JsonObject(doc={"kind": "Status"}))
 
 
-def test_a_device_plugin_may_give_away_every_gpu_unless_the_operator_has_split_them() -> None:
+def test_device_plugin_may_allocate_every_gpu_unless_the_operator_has_split_them() -> None:
     assert found(BESIDE_PLUGIN) == {"nvidia.com/gpu": ALL}
     assert found(BESIDE_PLUGIN, owners=Owners(ours=GpuSelection(names=frozenset({"4", "5"})))) == {}
 
 
-def test_another_dra_driver_gives_away_the_gpus_that_its_devices_name() -> None:
+def test_another_dra_driver_allocates_the_gpus_that_its_devices_name() -> None:
     nvidia = slice_of("gpu.nvidia.com", NVIDIA_GPU, NVIDIA_MIG, VFIO_GPU)
 
     assert found(ALONE, nvidia) == {"gpu.nvidia.com": {gpu_uuid(2), gpu_uuid(3), gpu_uuid(4)}}
@@ -194,7 +194,7 @@ def test_the_fault_names_each_stack_and_says_what_to_do() -> None:
 
 
 def check(device: str, *, owners: Owners = EVERY, has_admin_access: bool = False) -> None:
-    """Checks a new claim of this device, while NVIDIA's DRA driver offers GPU 2."""
+    """Checks a new claim of this device, while NVIDIA's DRA driver publishes GPU 2."""
     result = AllocatedResult(
         request=RequestName("gpu"),
         pool=PoolName("node-a"),
@@ -210,19 +210,19 @@ def check(device: str, *, owners: Owners = EVERY, has_admin_access: bool = False
 
 
 @pytest.mark.parametrize("device", ["vgpu-2", "gpu-2"])
-def test_a_new_claim_is_refused_a_gpu_of_another_stack(device: str) -> None:
+def test_new_claim_for_a_gpu_of_another_stack_is_rejected(device: str) -> None:
     with pytest.raises(
         PreconditionFailed, match=r"000000000002 is unavailable to new claims: the DRA driver gpu\.nvidia\.com publishes"
     ):
         check(device)
 
 
-def test_a_new_claim_is_refused_a_gpu_that_the_operator_left_to_another_stack() -> None:
+def test_new_claim_for_a_gpu_that_the_operator_left_to_another_stack_is_rejected() -> None:
     with pytest.raises(PreconditionFailed, match=r"000000000005.*does not publish"):
         check("vgpu-5", owners=Owners(ours=GpuSelection(names=frozenset({"0"}))))
 
 
-def test_other_gpus_and_admins_are_not_refused() -> None:
+def test_other_gpus_and_admin_access_are_not_rejected() -> None:
     check("vgpu-5")
     check("gpu-2", has_admin_access=True)
     check("vgpu-99")  # Prepare says that there is no such device

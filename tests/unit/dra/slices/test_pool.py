@@ -74,11 +74,11 @@ def test_budgets_come_first_eight_in_a_slice_and_each_gpu_has_slices_of_its_own(
 
     found = contents(gpus, sets)
 
-    assert [[s["name"] for s in one["sharedCounters"]] for one in found[:2]] == [
+    assert [[s["name"] for s in content["sharedCounters"]] for content in found[:2]] == [
         [f"gpu-{i}-counter-set" for i in range(8)],
         ["gpu-8-counter-set"],
     ]
-    assert [[d["name"] for d in one["devices"]] for one in found[2:5]] == [["a", "b"], [], ["d0"]]
+    assert [[d["name"] for d in content["devices"]] for content in found[2:5]] == [["a", "b"], [], ["d0"]]
     assert len(found) == 11
 
 
@@ -224,7 +224,7 @@ def test_a_rewrite_that_was_broken_off_is_finished_in_its_generation() -> None:
     assert shown(plan_pool(wishes, stored=stored, owner=OWNER).writes) == [f"replace 00001-{PREFIX}x 5 of 2"]
 
 
-def test_slices_under_another_name_or_pool_are_deleted_and_made_anew_above_their_generation() -> None:
+def test_slices_under_another_name_or_pool_are_recreated_with_a_higher_generation() -> None:
     stored = [store(0, ["vgpu-0"], generated="node-a-manager.nvidia.com-", generation=9), store(0, ["vgpu-0"], pool="other")]
 
     plan = plan_pool(contents(pool_of(1)), stored=stored, owner=OWNER)
@@ -263,7 +263,7 @@ def test_after_any_history_one_pass_makes_the_pool_whole_and_a_second_writes_not
         elif accident == "lose one" and stored:
             del stored[max(stored)]
         if not stored:
-            generation = 0  # nobody remembers
+            generation = 0  # no earlier generation is known
         wishes = contents(pool_of(device_count))
 
         plan = plan_pool(wishes, stored=stored.values(), owner=OWNER)

@@ -101,7 +101,7 @@ async def test_slices_deleted_by_kubelet_are_there_again(server: ApiServer) -> N
     assert bench.devices() == ONE
 
 
-async def test_a_deletion_that_no_event_tells_of_is_found_by_the_look_after_a_write(server: ApiServer) -> None:
+async def test_deletion_without_a_watch_event_is_found_by_the_read_after_a_write(server: ApiServer) -> None:
     async with publishing(server, pace=replace(PACE, recheck_s=2.0)) as bench:
         await bench.until_quiet()
         server.lose_silently()
@@ -119,7 +119,7 @@ async def test_a_deletion_that_no_event_tells_of_is_found_by_the_slow_poll(serve
     assert bench.devices() == ONE
 
 
-async def test_a_slice_that_somebody_changed_is_put_right(server: ApiServer) -> None:
+async def test_modified_slice_is_restored(server: ApiServer) -> None:
     async with publishing(server) as bench:
         await server.until(lambda: server.writes == 2 and server.watches == 1)
         server.change(server.slices[1]["metadata"]["name"], lambda s: s["spec"]["devices"].pop())
@@ -170,7 +170,7 @@ async def test_throttled_request_is_repeated_without_starting_again(server: ApiS
 
 
 @pytest.mark.parametrize(("verb", "status"), [("create", 422), ("create", 403), ("list", 403), ("get", 404)])
-async def test_a_refusal_is_a_fault_until_it_is_mended(server: ApiServer, verb: str, status: int) -> None:
+async def test_rejection_is_a_fault_until_it_is_resolved(server: ApiServer, verb: str, status: int) -> None:
     server.fail_next(verb, status, times=10_000)
 
     async with publishing(server) as bench:
@@ -196,7 +196,7 @@ async def test_a_server_that_does_not_know_its_roles_yet_makes_no_fault(server: 
     assert set(faults) == {None}
 
 
-async def test_a_conflict_is_resolved_by_a_new_look(server: ApiServer) -> None:
+async def test_conflict_is_resolved_by_reading_again(server: ApiServer) -> None:
     async with publishing(server) as bench:
         await server.until(lambda: len(server.slices) == 2)
         await bench.until_quiet()
@@ -235,7 +235,7 @@ async def test_a_watch_that_ends_in_time_goes_on_from_its_bookmark_without_a_lis
     assert bench.devices() == ONE
 
 
-async def test_a_watch_that_is_refused_or_breaks_off_does_not_end_the_loop(server: ApiServer) -> None:
+async def test_rejected_or_broken_watch_does_not_stop_the_loop(server: ApiServer) -> None:
     server.fail_next("watch", 0)
     server.fail_next("watch", 410)
     server.fail_next("watch", 500)
@@ -248,7 +248,7 @@ async def test_a_watch_that_is_refused_or_breaks_off_does_not_end_the_loop(serve
     assert bench.fault is None
 
 
-async def test_slices_follow_a_node_that_was_registered_anew(server: ApiServer) -> None:
+async def test_slices_follow_a_reregistered_node(server: ApiServer) -> None:
     async with publishing(server) as bench:
         await bench.until_quiet()
         server.nodes.uids["node-a"] = "99999999-9999-9999-9999-999999999999"

@@ -1,4 +1,4 @@
-"""The publishing loop with GPUs that are partitioned or not well, and with API servers that keep less than was written."""
+"""The publishing loop with GPUs that are partitioned or unhealthy, and with API servers that keep less than was written."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def test_a_taint_is_one_write_that_keeps_the_generation_and_its_time(serve
         bench.falls_ill(3, XID, LOST)
         await server.until(lambda: server.writes == 11)
         taints = [device["taints"] for device in server.slices[4]["spec"]["devices"]]
-        assert [[taint["key"] for taint in one] for one in taints] == [[XID.key, LOST.key]] * 2
+        assert [[taint["key"] for taint in device_taints] for device_taints in taints] == [[XID.key, LOST.key]] * 2
         assert taints[1][0] == {
             "key": "manager.nvidia.com/xid",
             "value": "79",
@@ -73,7 +73,7 @@ async def test_a_taint_that_is_there_is_not_written_again_by_a_restart(server: A
     assert server.writes == 2
 
 
-async def test_a_taint_that_comes_while_the_server_is_away_is_published_when_it_is_back(server: ApiServer) -> None:
+async def test_taint_added_while_the_server_is_unavailable_is_published_when_it_recovers(server: ApiServer) -> None:
     async with publishing(server, inventory=gpus(1)) as bench:
         await bench.until_quiet()
         server.fail_next("version", 0, times=10_000)
@@ -87,7 +87,7 @@ async def test_a_taint_that_comes_while_the_server_is_away_is_published_when_it_
     assert server.slices[1]["spec"]["devices"][0]["taints"][0]["value"] == "79"
 
 
-async def test_a_server_without_taints_has_the_gpu_that_is_not_well_taken_away() -> None:
+async def test_unhealthy_gpu_is_withdrawn_on_a_server_without_taints() -> None:
     server = ApiServer(node=NODE, gates=Gates(device_taints=False))
 
     async with publishing(server, inventory=gpus(2)) as bench:
@@ -210,7 +210,7 @@ async def test_counters_are_published_only_when_no_api_server_of_an_older_releas
     assert bench.devices() == [[], ["vgpu-0", "gpu-0"]]
 
 
-async def test_a_scheduler_that_gives_whole_gpus_away_over_shares_is_offered_one_form() -> None:
+async def test_one_form_is_published_for_a_scheduler_that_allocates_whole_gpus_over_shares() -> None:
     server = ApiServer(node=NODE, gates=Gates(release=(1, 36, 1)))
 
     async with publishing(server, inventory=gpus(2)) as bench:
@@ -220,7 +220,7 @@ async def test_a_scheduler_that_gives_whole_gpus_away_over_shares_is_offered_one
     assert all("sharedCounters" not in s["spec"] for s in server.slices)
 
 
-async def test_an_api_server_with_other_gates_is_noticed_when_it_was_away() -> None:
+async def test_changed_feature_gates_are_noticed_after_an_api_server_outage() -> None:
     server = ApiServer(node=NODE, gates=Gates(partitionable_devices=False))
 
     async with publishing(server, inventory=gpus(1)) as bench:

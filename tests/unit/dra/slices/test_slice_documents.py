@@ -74,7 +74,7 @@ def test_the_order_of_devices_counts() -> None:
     )
 
 
-def test_the_slices_of_other_drivers_are_kept_apart() -> None:
+def test_slices_of_other_drivers_are_parsed_separately() -> None:
     other = {"metadata": {"name": "x"}, "spec": {"driver": "gpu.nvidia.com"}}
 
     listed = parse_list(JsonObject(doc={"metadata": {"resourceVersion": "9"}, "items": [other, SLICE]}))

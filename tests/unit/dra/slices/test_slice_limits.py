@@ -31,15 +31,17 @@ def by_name(found: devices.PublishedDevices) -> dict[str, Any]:
 
 
 def counter_counts(found: devices.PublishedDevices) -> list[int]:
-    return [len(one["counters"]) for one in found.counter_sets]
+    return [len(counter_set["counters"]) for counter_set in found.counter_sets]
 
 
 @pytest.mark.parametrize("model", gpu_models.NAMES)
 def test_nothing_of_a_gpu_model_is_withheld_or_invalid(model: str) -> None:
     for gpus, rules in nodes_by_mode(model).values():
-        refusals = [slice_rules.refusals(one, release=(1, 37)) for one in published("node", *gpus, rules=rules)]
+        refusals = [
+            slice_rules.refusals(resource_slice, release=(1, 37)) for resource_slice in published("node", *gpus, rules=rules)
+        ]
 
-        assert (offer(*gpus, rules=rules).withheld, [one for one in refusals if one]) == ((), [])
+        assert (offer(*gpus, rules=rules).withheld, [reasons for reasons in refusals if reasons]) == ((), [])
 
 
 @pytest.mark.parametrize(
@@ -71,8 +73,10 @@ def test_device_beyond_the_last_counter_is_withheld_alone() -> None:
     assert found.withheld == (Mentions("gpu-1-mig-19-20-20", "memory-slice-32", "docs/reference/device-attributes.md"),)
 
 
-def test_withheld_placement_is_not_offered_and_media_engines_keep_their_counter() -> None:
-    small, media = (next(one for one in RTX.mig_placements if one.profile == name) for name in ("1g.24gb", "1g.24gb+me"))
+def test_withheld_placement_is_not_published_and_media_engines_keep_their_counter() -> None:
+    small, media = (
+        next(placement for placement in RTX.mig_placements if placement.profile == name) for name in ("1g.24gb", "1g.24gb+me")
+    )
     odd = replace(RTX, mig_placements=(media, replace(small, start=28), replace(small, start=29)))
 
     found = offer(odd, rules=pool_rules("mig: instances\nmigProfiles: [1g.24gb, 1g.24gb+me]"))
@@ -103,4 +107,4 @@ def test_static_instance_with_all_media_engines_blocks_placements_that_need_one(
     found = by_name(offer(with_instance(RTX, profile, 0), rules=pool_rules("mig: instances\nmigProfiles: [1g.24gb]")))
 
     assert [start for start in (0, 3, 6, 9) if "taints" not in found[f"gpu-1-mig-14-{start}-3"]] == open_starts
-    assert [one["attributes"]["profile"]["string"] for one in found.values() if "taints" not in one].count(profile) == 1
+    assert [device["attributes"]["profile"]["string"] for device in found.values() if "taints" not in device].count(profile) == 1

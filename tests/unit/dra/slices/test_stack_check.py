@@ -74,7 +74,7 @@ async def test_claims_that_share_a_check_share_its_timeout(node):
 
     errors = await asyncio.gather(*(node.check(CLAIM) for _ in range(3)), return_exceptions=True)
 
-    assert {(type(one), str(one)) for one in errors} == {
+    assert {(type(error), str(error)) for error in errors} == {
         (
             NotReady,
             "cannot check for other GPU stacks on this node: the API server did not respond within 10 s; kubelet retries",
@@ -89,7 +89,7 @@ async def test_cancelled_check_does_not_count_for_a_claim_that_shared_it(node):
 
     cancelled.cancel()
 
-    assert [type(one) for one in await asyncio.gather(first, last, return_exceptions=True)] == [PreconditionFailed] * 2
+    assert [type(outcome) for outcome in await asyncio.gather(first, last, return_exceptions=True)] == [PreconditionFailed] * 2
 
 
 @pytest.mark.parametrize("what", ["node-a", "resourceslices"])
@@ -129,7 +129,7 @@ async def test_unavailable_pod_resources_api_blocks_claims_for_one_minute_and_is
     with capture_logs() as logs:
         await node.check(CLAIM)
 
-    assert [one["event"] for one in logs] == ["claim not checked against the GPUs of device plugins"]
+    assert [entry["event"] for entry in logs] == ["claim not checked against the GPUs of device plugins"]
 
 
 @pytest.mark.parametrize("result", [replace(RESULT, has_admin_access=True), replace(RESULT, device="hotplug")])

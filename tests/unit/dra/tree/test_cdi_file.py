@@ -63,7 +63,7 @@ def test_hooks_run_once_for_a_container_with_several_devices() -> None:
         {"hookName": "createContainer", "path": "/usr/bin/hook", "args": ["hook", "update"], "env": ["A=b"]}
     ]
     assert spec["containerEdits"]["deviceNodes"] == []
-    assert ["hooks" in one["containerEdits"] for one in spec["devices"]] == [False, False]
+    assert ["hooks" in device["containerEdits"] for device in spec["devices"]] == [False, False]
 
 
 def test_share_does_not_get_the_files_of_a_whole_gpu_in_the_same_claim() -> None:
@@ -73,7 +73,7 @@ def test_share_does_not_get_the_files_of_a_whole_gpu_in_the_same_claim() -> None
 
     spec = json.loads(cdi_file.encode_spec(record, files=files, edits=EDITS, share_files=for_shares))
 
-    share, whole = ([m["containerPath"] for m in one["containerEdits"]["mounts"]] for one in spec["devices"])
+    share, whole = ([m["containerPath"] for m in device["containerEdits"]["mounts"]] for device in spec["devices"])
     assert "containerEdits" not in spec
     assert (share[4:], whole) == (["/usr/lib64/libcuda.so.1"], ["/usr/lib64/libcuda.so.1", "/usr/bin/mps"])
 

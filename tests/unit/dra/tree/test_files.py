@@ -1,4 +1,4 @@
-"""The claims/ tree and the CDI folder: what start-up makes and removes, and what is thrown away."""
+"""The claims/ tree and the CDI folder: what start-up makes and removes, and what is discarded."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_skeleton_has_every_mount_point_empty_and_readable(tmp_path: Path) -> No
 
 
 def test_every_user_may_write_the_files_with_which_a_container_begins(tmp_path: Path) -> None:
-    """Only of a container: on the node, nobody but root comes to them."""
+    """This applies only in a container. On the node, only root can reach them."""
     ClaimsTree(Layout(PurePosixPath(tmp_path / "m")), tmp_path / "cdi").make_skeleton()
 
     scratch = tmp_path / "m/scratch"
@@ -74,7 +74,7 @@ def test_skeleton_that_is_there_is_not_touched(node: DraTree) -> None:
     assert node.snapshot() == before
 
 
-def test_what_was_thrown_away_is_deleted_and_emptying_bears_repetition(node: DraTree) -> None:
+def test_trash_is_deleted_and_emptying_it_is_idempotent(node: DraTree) -> None:
     node.claims.prepare(ALLOCATION, asked_at_s=1000.0)
     node.tree.make_partition(CLAIM_UID, PARTITION, limits=b"x", binding=BINDING)
     node.claims.unprepare(CLAIM_UID)
@@ -190,7 +190,7 @@ def test_cdi_files_of_ours_are_known_by_their_claim(node: DraTree) -> None:
     assert node.tree.spec_claims() == []
 
 
-def test_cdi_file_that_is_a_link_is_refused_and_not_followed(node: DraTree) -> None:
+def test_cdi_file_that_is_a_link_is_rejected_and_not_followed(node: DraTree) -> None:
     (node.root / "victim").write_bytes(b"kept")
     (node.cdi_dir / CDI_FILE).symlink_to(node.root / "victim")
 
@@ -304,7 +304,7 @@ def test_both_views_of_one_directory_are_accepted(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("mounted", ["8:2 /other", "8:1 /vgpu"])
-def test_two_directories_are_refused(tmp_path: Path, mounted: str) -> None:
+def test_two_directories_are_rejected(tmp_path: Path, mounted: str) -> None:
     procfs = views(tmp_path, f"7 0 0:9 / / rw - overlay o rw\n8 7 {mounted} {tmp_path}/agent rw - ext4 b rw\n")
 
     with pytest.raises(StartFailed) as refusal:
@@ -316,7 +316,7 @@ def test_two_directories_are_refused(tmp_path: Path, mounted: str) -> None:
     )
 
 
-def test_manager_directory_that_is_missing_is_refused_naming_it(tmp_path: Path) -> None:
+def test_manager_directory_that_is_missing_is_rejected_naming_it(tmp_path: Path) -> None:
     with pytest.raises(StartFailed) as refusal:
         startup.check_host_manager_dir(
             Layout(PurePosixPath(tmp_path / "m")), Layout(PurePosixPath("/data/vgpu")), views(tmp_path, HOST)

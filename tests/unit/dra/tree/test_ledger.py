@@ -47,9 +47,7 @@ _GPUS = st.lists(st.integers(0, 3), max_size=3)
 
 
 @given(steps=st.lists(st.tuples(st.sampled_from(_UIDS), st.none() | _GPUS), max_size=12), asked=_GPUS)
-def test_records_on_gpus_are_those_that_a_look_at_all_records_finds(
-    steps: Sequence[tuple[ClaimUid, list[int] | None]], asked: list[int]
-) -> None:
+def test_records_on_gpus_equal_those_of_a_full_scan(steps: Sequence[tuple[ClaimUid, list[int] | None]], asked: list[int]) -> None:
     """Claims come, get other GPUs and go, in any order."""
     ledger = Ledger()
 

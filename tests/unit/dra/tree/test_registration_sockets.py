@@ -83,9 +83,7 @@ def test_a_partition_that_is_discarded_serves_no_longer_and_its_neighbour_does(n
     assert not directory.exists()
 
 
-def test_the_next_dra_plugin_makes_all_sockets_anew_also_in_partitions_of_an_earlier_version(
-    node: DraTree, directory: Path
-) -> None:
+def test_next_dra_plugin_recreates_all_sockets_including_those_of_an_earlier_version(node: DraTree, directory: Path) -> None:
     for name in ("socket.sock", "device-client"):
         (directory / name).unlink()
     directory.rmdir()

@@ -74,7 +74,7 @@ def test_devices_have_the_same_edits_as_in_a_spec_of_their_own(node: DraTree, tm
     (tmp_path / claim_file.file_name(ONE)).write_bytes(node.node.spec(record, node.inventory))
 
     shared, alone = (
-        {one["name"]: {key: sorted(map(str, edits)) for key, edits in one["containerEdits"].items()} for one in devices}
+        {device["name"]: {key: sorted(map(str, edits)) for key, edits in device["containerEdits"].items()} for device in devices}
         for devices in (cdi_specs.devices(folder, ONE) for folder in (node.cdi_dir, tmp_path))
     )
 

@@ -124,7 +124,7 @@ def test_older_version_quarantines_what_it_cannot_hold_saying_so_and_goes_on_wit
     assert node.snapshot() == before
 
 
-def test_older_version_serves_the_claims_that_it_holds_and_refuses_the_others(
+def test_older_version_serves_the_claims_that_it_holds_and_rejects_the_others(
     node: DraTree, in_use: InUse, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     become_older(node, monkeypatch)

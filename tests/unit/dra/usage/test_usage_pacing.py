@@ -103,7 +103,7 @@ def test_freed_memory_is_written_only_if_it_stays_free_for_a_minute(until_s: int
 def test_compute_is_written_as_the_mean_of_a_minute() -> None:
     found = writes(lambda now_s: reading(compute_used_percent=100 if now_s % 6 else 0), until_s=600)
 
-    assert [(time_s, one.part.compute_used_percent) for time_s, _, one in found] == [(0, 0), (60, 50)]
+    assert [(time_s, container.part.compute_used_percent) for time_s, _, container in found] == [(0, 0), (60, 50)]
 
 
 def test_24_noisy_pods_write_once_in_two_minutes() -> None:
@@ -112,7 +112,7 @@ def test_24_noisy_pods_write_once_in_two_minutes() -> None:
     def noisy(_: int) -> list[ClaimReading]:
         return reading(compute_used_percent=noise.randint(0, 100), memory_used_bytes=noise.randint(3700, 4096) << 20)
 
-    assert len([one for one in times(noisy, until_s=7800, claims=24) if one >= 600]) == 58
+    assert len([time_s for time_s in times(noisy, until_s=7800, claims=24) if time_s >= 600]) == 58
 
 
 def test_periodic_workload_soon_causes_only_refreshes() -> None:

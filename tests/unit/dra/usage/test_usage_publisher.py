@@ -53,11 +53,11 @@ class Node:
 
     def published(self, key: str, claim: ClaimRef = CLAIM) -> list[object]:
         entries = self.claim(claim)["status"].get("devices", ())
-        return [one.get(key) for entry in entries for one in entry["data"].get("containers", ())]
+        return [container.get(key) for entry in entries for container in entry["data"].get("containers", ())]
 
     @property
     def requests(self) -> list[tuple[str, int]]:
-        return [(one.verb, one.status) for one in self.server.requests]
+        return [(request.verb, request.status) for request in self.server.requests]
 
 
 @pytest.fixture
@@ -191,8 +191,8 @@ async def test_without_a_monitor_there_are_no_requests_and_no_logs(node: Node, v
     with capture_logs() as logs:
         await virtual_time.advance(29)
 
-    for one in (*callers, silent):
-        one.close()
+    for caller in (*callers, silent):
+        caller.close()
     assert (node.requests, logs, len(callers)) == ([], [], 6 if socket == "silent" else 0)
 
 
@@ -203,7 +203,7 @@ async def test_invalid_document_is_logged_once(node: Node, virtual_time: Virtual
     with capture_logs() as logs:
         await virtual_time.advance(10)
 
-    assert (node.requests, [one["event"] for one in logs]) == ([], ["invalid usage document from the monitor"])
+    assert (node.requests, [entry["event"] for entry in logs]) == ([], ["invalid usage document from the monitor"])
 
 
 @pytest.mark.parametrize(("is_gate_on", "reason"), [(True, "is forbidden"), (False, "DRAResourceClaimDeviceStatus")])
@@ -218,7 +218,7 @@ async def test_denial_is_reported_once_and_retried(node: Node, virtual_time: Vir
 
     (event,) = node.server.events.of("Node")
     assert (event["reason"], event["count"], reason in event["message"]) == ("VgpuUsageNotPublished", 1, True)
-    assert [one["event"] for one in logs] == ["usage not published"]
+    assert [entry["event"] for entry in logs] == ["usage not published"]
     assert node.published("pod") == ["train"]
 
 
