@@ -1,4 +1,4 @@
-"""How `kubectl vgpu` reads the API server: through the user's own kubectl, which nobody else can reach."""
+"""How `kubectl vgpu` reads the API server: through the user's own kubectl, which no other user can reach."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ def cluster(tmp_path: Path) -> Callable[..., AbstractContextManager[Api]]:
 @pytest.mark.parametrize("expires", [False, True])
 def test_a_long_list_is_read_in_pages_also_if_it_changes_meanwhile(cluster: Any, expires: bool) -> None:
     with cluster(objects={"pods": MANY}, expires=expires) as api:
-        assert [one["metadata"]["name"] for one in api.list_everywhere("pods")] == [f"pod-{number}" for number in range(1201)]
+        assert [pod["metadata"]["name"] for pod in api.list_everywhere("pods")] == [f"pod-{number}" for number in range(1201)]
         assert api.hidden == set()
 
 
-def test_an_overloaded_server_is_asked_again(cluster: Any) -> None:
+def test_request_to_an_overloaded_server_is_retried(cluster: Any) -> None:
     with cluster(objects={"pods": MANY}, busy=2) as api:
         assert len(list(api.list_everywhere("pods"))) == 1201
 
@@ -62,7 +62,7 @@ def test_who_may_not_see_all_gets_what_is_in_their_namespace(cluster: Any) -> No
         assert api.hidden == {"nodes", "pods"}
 
 
-def test_refusals_have_the_servers_words(cluster: Any) -> None:
+def test_errors_include_the_servers_message(cluster: Any) -> None:
     refused = {"kind": "Status", "code": 500, "reason": "InternalError", "message": "etcdserver: request timed out"}
     with cluster(objects={"pods": []}, answers={"/api/v1/nodes/a": refused, "/version": "nonsense"}) as api:
         with pytest.raises(NotFound, match='pods "nobody" not found'):
@@ -89,7 +89,7 @@ def test_kubectl_and_its_socket_end_with_us_even_if_we_are_killed(tmp_path: Path
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=environment) as process:
         assert process.stdout
         assert process.stdout.readline() == "mine\n"
-        ends = [syscalls.pidfd_open(one) for one in _running(tmp_path)]
+        ends = [syscalls.pidfd_open(pid) for pid in _running(tmp_path)]
         assert [folder.stat().st_mode & 0o777 for folder in short_dir.iterdir()] == [0o700]
         process.kill()
 

@@ -50,7 +50,7 @@ def spec(terminal: Terminal) -> Object:
 
 def findings(terminal: Terminal, words: str, only: str = "") -> list[str]:
     found = json_output(terminal, doctor, node=only)["findings"]
-    return [f"{one['verdict']}: {one['said']} → {one['advice']}" for one in found if words in one["said"]]
+    return [f"{finding['verdict']}: {finding['said']} → {finding['advice']}" for finding in found if words in finding["said"]]
 
 
 @pytest.mark.parametrize(

@@ -104,7 +104,7 @@ def test_rest_of_a_shared_gpu_is_unavailable_after_a_switch_to_whole_gpus(
 ) -> None:
     claims = [claim("a", device="vgpu-0", gib=8, cores=10)] * shares
     terminal.objects |= {"resourceslices": [slice_of("node-a", *devices)], "resourceclaims": claims, "pods": []}
-    state = read_dra_state({"published_devices": {one["name"]: one.get("taints", []) for one in devices}})
+    state = read_dra_state({"published_devices": {device["name"]: device.get("taints", []) for device in devices}})
     on_node = with_unavailable(read_cluster([slice_of("node-a", share_device(0))], claims), state, {})
 
     with opened_api(terminal) as api:

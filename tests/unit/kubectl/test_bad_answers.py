@@ -78,7 +78,7 @@ def test_no_text_of_others_commands_the_terminal(terminal: Terminal, arguments: 
     assert [character for character in shown if character != "\n" and unicodedata.category(character) == "Cc"] == []
 
 
-def test_no_refusal_commands_the_terminal(terminal: Terminal) -> None:
+def test_error_message_cannot_send_control_sequences_to_the_terminal(terminal: Terminal) -> None:
     refused = {"kind": "Status", "code": 500, "reason": "InternalError", "message": _COMMANDS}
     terminal.answers["/api/v1/namespaces/default/pods/trainer"] = refused
 

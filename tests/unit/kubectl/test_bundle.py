@@ -79,7 +79,7 @@ def test_objects_have_the_fields_that_no_command_shows(terminal: Terminal, tmp_p
     terminal.type("bundle", f"--file={tmp_path}/case.tar.gz")
 
     contents = _contents(tmp_path / "case.tar.gz")
-    (spec,) = [one["spec"] for one in json.loads(contents["resourceslices.json"])]
+    (spec,) = [resource_slice["spec"] for resource_slice in json.loads(contents["resourceslices.json"])]
     assert spec["sharedCounters"] == counters["sharedCounters"]
     assert spec["devices"][0]["capacity"]["memory"] == {"value": "80Gi", **policy}
     assert all('"training"' in contents[name] for name in ("pods.json", "services/pods.json"))
@@ -129,7 +129,7 @@ def test_no_file_is_replaced(terminal: Terminal, tmp_path: Path) -> None:
 
 def _contents(path: Path) -> dict[str, str]:
     with tarfile.open(path) as archive:
-        return {one.name.removeprefix("case/"): _read(archive, one) for one in archive.getmembers()}
+        return {member.name.removeprefix("case/"): _read(archive, member) for member in archive.getmembers()}
 
 
 def _read(archive: tarfile.TarFile, member: tarfile.TarInfo) -> str:

@@ -86,7 +86,7 @@ def test_whole_gpu_mig_device_and_shared_claim_have_their_usage(terminal: Termin
     gpus = json.loads(terminal.type("top", "-o", "json", hidden=VIEW).stdout)["gpus"]
 
     keys = "memory_used_bytes", "memory_peak_bytes", "memory_bytes", "cores_percent"
-    assert {one["claim"]: [one[key] for key in keys] for gpu in gpus for one in gpu["holders"]} == {
+    assert {holder["claim"]: [holder[key] for key in keys] for gpu in gpus for holder in gpu["holders"]} == {
         "small": [4 * GIB, 6 * GIB, 8 * GIB, 30],
         "whole": [2 * GIB, 3 * GIB, 0, 100],
         "mig": [2 * GIB, 3 * GIB, 10 * GIB, 14],
@@ -95,8 +95,8 @@ def test_whole_gpu_mig_device_and_shared_claim_have_their_usage(terminal: Termin
 
 @pytest.mark.parametrize("flaw", ["expired", "newer version", "invalid", "earlier pod", "pod without a reading"])
 def test_usage_that_could_mislead_is_unknown(terminal: Terminal, flaw: str) -> None:
-    one = replace(reading(), pod_uid="earlier") if flaw == "earlier pod" else reading()
-    document = published(small(*["b"] * (flaw == "pod without a reading")), one, age_s=7201 if flaw == "expired" else 0)
+    container = replace(reading(), pod_uid="earlier") if flaw == "earlier pod" else reading()
+    document = published(small(*["b"] * (flaw == "pod without a reading")), container, age_s=7201 if flaw == "expired" else 0)
     document["status"]["devices"][0]["data"] |= {"newer version": {"version": 2}, "invalid": {"time": "noon"}}.get(flaw, {})
     terminal.objects["resourceclaims"] = [document]
 

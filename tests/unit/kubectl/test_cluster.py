@@ -33,7 +33,7 @@ def test_whole_gpu_leaves_nothing_free_unless_it_has_admin_access() -> None:
     results_of(whole)[0]["adminAccess"] = True
     watched, _ = read_cluster([SLICE], [whole]).gpus
 
-    assert [(one.free_bytes, one.free_percent) for one in (taken, watched)] == [(0, 0), (80 * GIB, 100)]
+    assert [(gpu.free_bytes, gpu.free_percent) for gpu in (taken, watched)] == [(0, 0), (80 * GIB, 100)]
 
 
 def test_oversubscribed_compute_is_free() -> None:
@@ -46,8 +46,8 @@ def test_oversubscribed_compute_is_free() -> None:
 
 
 def test_mig_devices_and_claims_of_one_gpu_are_joined_across_pages() -> None:
-    slices = [read_slices([slice_of("node-a", *some)]) for some in (MIGS[:2], MIGS[2:])]
-    claims = [read_claims([claim("a", device=str(one["name"]))]) for one in MIGS[:2]]
+    slices = [read_slices([slice_of("node-a", *devices)]) for devices in (MIGS[:2], MIGS[2:])]
+    claims = [read_claims([claim("a", device=str(device["name"]))]) for device in MIGS[:2]]
 
     (gpu,) = build_cluster(slices, claims, (), ()).gpus
 

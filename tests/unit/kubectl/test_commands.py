@@ -22,7 +22,7 @@ def _cells(line: str) -> list[str]:
     return line.split()
 
 
-def test_top_shows_how_much_of_each_gpu_is_used_and_given_away(terminal: Terminal) -> None:
+def test_top_shows_the_usage_and_allocation_of_each_gpu(terminal: Terminal) -> None:
     shown = terminal.type("top")
 
     assert _cells(shown.stdout.splitlines()[1]) == [
@@ -243,14 +243,14 @@ def test_scripts_get_the_same_as_a_document(terminal: Terminal, form: str) -> No
     "arguments",
     [("ui", "-o", "json"), ("quiet", "node-a", "-o", "json"), ("quiet", "node-a", "-n", "x"), ("top", "-w", "-o", "json")],
 )
-def test_an_option_that_would_do_nothing_is_refused(terminal: Terminal, arguments: tuple[str, ...]) -> None:
+def test_an_option_that_would_do_nothing_is_rejected(terminal: Terminal, arguments: tuple[str, ...]) -> None:
     shown = terminal.type(*arguments)
 
     assert (shown.returncode, shown.stdout) == (2, "")
     assert shown.stderr.startswith("usage: kubectl vgpu")
 
 
-def test_watch_looks_again_until_ctrl_c(terminal: Terminal) -> None:
+def test_watch_refreshes_until_ctrl_c(terminal: Terminal) -> None:
     with terminal.start("top", "--watch") as process:
         assert process.stdout
         lines = [process.stdout.readline().split()[:2] for _ in range(6)]

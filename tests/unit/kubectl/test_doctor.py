@@ -18,7 +18,7 @@ POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
 
 @pytest.fixture
 def healthy(terminal: Terminal) -> Terminal:
-    """A terminal for a cluster in which all is well."""
+    """Returns a terminal for a healthy cluster."""
     terminal.objects["deviceclasses"] = [{"metadata": {"name": f"{kind}-manager"}, "spec": {}} for kind in ("gpu", "mig", "vgpu")]
     terminal.objects["nodes"] = [{"metadata": {"name": "node-a", "labels": LABEL}}]
     terminal.objects["pods"] = [our_pod("dra-plugin", node="node-a", port=9401), our_pod("monitor", node="node-a", port=9405)]
@@ -36,12 +36,12 @@ def healthy(terminal: Terminal) -> Terminal:
 
 
 def _findings(terminal: Terminal, *arguments: str, expected: int, **more: Any) -> list[str]:
-    """What is not well."""
+    """Returns the findings that are not ok."""
     shown = terminal.type("doctor", *arguments, "-o", "json", **more)
     assert shown.returncode == expected, shown.stderr
     findings = json.loads(shown.stdout)["findings"]
-    assert [one for one in findings if one["verdict"] == "wrong" and not one["advice"]] == []
-    return [f"{one['verdict']}: {one['said']}" for one in findings if one["verdict"] != "ok"]
+    assert [finding for finding in findings if finding["verdict"] == "wrong" and not finding["advice"]] == []
+    return [f"{finding['verdict']}: {finding['said']}" for finding in findings if finding["verdict"] != "ok"]
 
 
 def test_a_healthy_cluster_has_nothing_to_tell(healthy: Terminal) -> None:
@@ -158,7 +158,7 @@ def test_a_user_of_one_namespace_learns_what_was_not_checked(healthy: Terminal) 
     ]
 
 
-def test_event_about_limits_is_reported_only_while_the_node_offers_no_shares(healthy: Terminal) -> None:
+def test_event_about_limits_is_reported_only_while_the_node_publishes_no_shares(healthy: Terminal) -> None:
     ours = {"involvedObject": {"kind": "Node", "name": "node-a"}, "reportingComponent": "vgpu-dra-plugin"}
     healthy.objects["events"] = [{**EVENT, **ours, "reason": "VgpuLimitsNotKept", "message": "add components/library-set"}]
     assert _findings(healthy, expected=0) == []

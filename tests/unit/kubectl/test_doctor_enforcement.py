@@ -39,7 +39,7 @@ def serve(terminal: Terminal, **answers: Any) -> None:
 
 def findings(terminal: Terminal, about: str, node: str = "") -> list[str]:
     found = json_output(terminal, doctor, node=node)["findings"]
-    return [f"{one['verdict']}: {one['said']} → {one['advice']}" for one in found if about in one["said"]]
+    return [f"{finding['verdict']}: {finding['said']} → {finding['advice']}" for finding in found if about in finding["said"]]
 
 
 def test_nodes_with_the_same_answer_about_kernel_limits_are_grouped(terminal: Terminal) -> None:
@@ -175,5 +175,5 @@ def test_thousands_of_silent_nodes_share_one_deadline(monkeypatch: pytest.Monkey
         finally:
             route.released.set()
 
-    assert (reports, [(one.verdict, one.said) for one in notes]) == ({}, [("note", Mentions("and 2995 more", "in time"))])
+    assert (reports, [(note.verdict, note.said) for note in notes]) == ({}, [("note", Mentions("and 2995 more", "in time"))])
     assert len(route.connections) <= 32

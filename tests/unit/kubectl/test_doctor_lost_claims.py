@@ -23,12 +23,14 @@ def _pod(name, *, namespace="default", node="node-a", status=RUNNING):
 def _findings(terminal, pods, claims=()):
     """The pod `lost` shows that the check ran."""
     terminal.objects |= {"pods": [_pod("lost"), *pods], "resourceclaims": list(claims)}
-    return [one for one in json_output(terminal, doctor, node="")["findings"] if "lost a ResourceClaim" in one["said"]]
+    return [
+        finding for finding in json_output(terminal, doctor, node="")["findings"] if "lost a ResourceClaim" in finding["said"]
+    ]
 
 
 def _named(terminal, pods, claims=()):
     (finding,) = _findings(terminal, pods, claims)
-    return [one.split()[0] for one in finding["said"].rpartition(": ")[2].split(", ")]
+    return [entry.split()[0] for entry in finding["said"].rpartition(": ")[2].split(", ")]
 
 
 def test_running_pod_whose_claim_was_deleted_is_wrong(terminal: Terminal) -> None:
@@ -83,7 +85,7 @@ def test_user_who_can_list_no_claims_gets_no_such_finding(terminal: Terminal) ->
     terminal.objects |= {"pods": [_pod("lost")]}
     del terminal.objects["resourceclaims"]
 
-    said = [one["said"] for one in json_output(terminal, doctor, node="")["findings"]]
+    said = [finding["said"] for finding in json_output(terminal, doctor, node="")["findings"]]
 
     assert Mentions("were not checked") in said
     assert Mentions("lost a ResourceClaim") not in said

@@ -51,8 +51,8 @@ def pending(name="waiting", *, reason="Unschedulable", message="", claims=({"nam
 def test_only_recent_updates_and_pods_that_wait_for_devices_count(pod, pods, age_s, version, warnings):
     load = QueueLoad(NOW_S)
     assert len(list(load.note_pods([pod] * pods))) == pods
-    for one in [updated(NOW_S - age_s)] * 1200:
-        load.add(one)
+    for updated_claim in [updated(NOW_S - age_s)] * 1200:
+        load.add(updated_claim)
 
     assert len(list(load.findings(version))) == warnings
 
@@ -61,7 +61,7 @@ def test_doctor_names_the_figures_and_the_remedies(terminal):
     terminal.objects["pods"] = [pending(f"waiting-{number}") for number in range(2500)]
     terminal.objects["resourceclaims"] = [updated(time.time() + 3600, f"claim-{number}") for number in range(1200)]
 
-    (found,) = (one for one in json_output(terminal, doctor, node="")["findings"] if "usage updates" in one["said"])
+    (found,) = (finding for finding in json_output(terminal, doctor, node="")["findings"] if "usage updates" in finding["said"])
 
     assert found == {
         "verdict": "note",

@@ -96,9 +96,11 @@ def test_nodes_are_listed_once(terminal: Terminal, requested: list[str]) -> None
     """The checks of the pods' coverage, of slices without a node, and of the autoscaler all need them."""
     terminal.objects["pods"][0]["spec"] |= {"nodeName": "node-b", "nodeSelector": {"pool": "gpu", "zone": "a"}}
     labels = {"node-b": {}, "node-c": {"pool": "gpu", "zone": "a", "rack": "1"}, "node-d": {"pool": "gpu", "zone": "b"}}
-    terminal.objects["nodes"] = [{"metadata": {"name": name, "labels": one}} for name, one in labels.items()]
+    terminal.objects["nodes"] = [
+        {"metadata": {"name": name, "labels": namespace_labels}} for name, namespace_labels in labels.items()
+    ]
 
-    said = [one["said"] for one in json_output(terminal, doctor, node="")["findings"]]
+    said = [finding["said"] for finding in json_output(terminal, doctor, node="")["findings"]]
 
     assert "these GPU nodes have no vgpu-manager pod, so GPU pods cannot start there: node-c" in said
     assert "these nodes do not exist, but their ResourceSlices still publish GPUs: node-a" in said

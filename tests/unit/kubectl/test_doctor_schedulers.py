@@ -16,7 +16,7 @@ UPSTREAM = "registry.k8s.io/kube-scheduler"
 
 
 def deployment(name: str, *images: str, namespace: str = "tools", replicas: int = 1, args: tuple[str, ...] = ()) -> Object:
-    containers = [{"image": one, "args": list(args)} for one in images]
+    containers = [{"image": image, "args": list(args)} for image in images]
     spec = {"replicas": replicas, "template": {"spec": {"containers": containers}}}
     return {"metadata": {"namespace": namespace, "name": name}, "spec": spec}
 
@@ -28,11 +28,11 @@ def pod(name: str, scheduler: str, claim_name: str, phase: str = "Pending") -> O
 
 
 def notes(*deployments: Object, version: str = "v1.37.2", **pods: list[str]) -> list[str]:
-    return [one.said for one in check_schedulers(list(read_schedulers(deployments)), pods, version)]
+    return [finding.said for finding in check_schedulers(list(read_schedulers(deployments)), pods, version)]
 
 
 def findings(terminal: Terminal) -> list[Object]:
-    return [one for one in json_output(terminal, doctor, node="")["findings"] if "scheduler" in one["said"]]
+    return [finding for finding in json_output(terminal, doctor, node="")["findings"] if "scheduler" in finding["said"]]
 
 
 @pytest.mark.parametrize(
@@ -128,10 +128,12 @@ def test_only_active_pods_with_our_claims_reveal_an_unknown_scheduler(terminal: 
 def test_unused_old_scheduler_is_a_note(terminal: Terminal) -> None:
     terminal.objects["deployments"] = [deployment("user-scheduler", f"{UPSTREAM}:v1.30.14")]
 
-    assert [(one["verdict"], one["said"]) for one in findings(terminal)] == [("note", Mentions("user-scheduler", NO_API))]
+    assert [(finding["verdict"], finding["said"]) for finding in findings(terminal)] == [
+        ("note", Mentions("user-scheduler", NO_API))
+    ]
 
 
 def test_missing_permission_is_a_note(terminal: Terminal) -> None:
     terminal.objects["deployments"] = None
 
-    assert [(one["verdict"], one["said"]) for one in findings(terminal)] == [("note", Mentions("lack permission"))]
+    assert [(finding["verdict"], finding["said"]) for finding in findings(terminal)] == [("note", Mentions("lack permission"))]

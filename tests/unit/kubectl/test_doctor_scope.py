@@ -37,11 +37,11 @@ def findings(terminal: Terminal, node: str = "") -> list[str]:
         {**EVENT, **ours, "reason": "GpuLost", "message": "GPU 2"},
         {**EVENT, "involvedObject": {"kind": "Node", "name": "node-a"}, "reportingComponent": "kubelet"},
     ]
-    return [one["said"] for one in json_output(terminal, doctor, node=node)["findings"] if one["verdict"] != "ok"]
+    return [finding["said"] for finding in json_output(terminal, doctor, node=node)["findings"] if finding["verdict"] != "ok"]
 
 
 def test_all_problems_of_gpu_nodes_are_reported_and_no_others(terminal: Terminal) -> None:
-    assert [one for one in findings(terminal) if "node-" in one] == [
+    assert [finding for finding in findings(terminal) if "node-" in finding] == [
         Mentions("usage", "on node-b"),
         Mentions("node-b", "GpuLost", "GPU 2"),
         Mentions("dra-plugin", "node-b", "not ready"),
@@ -69,14 +69,14 @@ def test_claim_is_unused_only_if_it_is_old_and_has_no_pod(pods: tuple[str, ...],
     held = claim("held", *pods, device="gpu-0")
     held["status"]["allocation"]["allocationTimestamp"] = since
 
-    assert [one.verdict for one in check_claims([waiting_claim(), held], now=datetime.fromisoformat(NOW))] == [verdict]
+    assert [finding.verdict for finding in check_claims([waiting_claim(), held], now=datetime.fromisoformat(NOW))] == [verdict]
 
 
 def test_failed_check_is_not_also_reported_as_passed() -> None:
     tainted = read_cluster([slice_of("node-a", share_device(0, taints=({"key": "lost", "effect": "NoSchedule"},)))], ()).gpus
 
-    assert [(one.verdict, one.said) for one in check_gpus(tainted, ())] == [("wrong", Mentions("(lost)", "node-a/0"))]
-    assert [one.verdict for one in check_readiness({("node-a", "registry"): "no socket"})] == ["wrong"]
+    assert [(finding.verdict, finding.said) for finding in check_gpus(tainted, ())] == [("wrong", Mentions("(lost)", "node-a/0"))]
+    assert [finding.verdict for finding in check_readiness({("node-a", "registry"): "no socket"})] == ["wrong"]
 
 
 def test_long_list_of_names_ends_with_the_number_left_out() -> None:

@@ -94,7 +94,7 @@ def test_shared_namespace_yields_usage_and_a_bundle_without_other_pods(terminal:
         assert read_use(api, "node-a", timeout_s=600) == USE
         files = dict(collect(api, ""))
 
-    assert [one["metadata"]["name"] for one in json.loads(files["services/pods.json"])] == ["monitor"]
+    assert [pod["metadata"]["name"] for pod in json.loads(files["services/pods.json"])] == ["monitor"]
     assert files["services/events.json"] == b"[]"
 
 
@@ -112,7 +112,9 @@ def test_version_falls_back_to_the_image_tag(terminal: Terminal) -> None:
     terminal.answers[proxied("dra-plugin", 9405, "metrics")] = 'vgpu_ready 1.0\nvgpu_build_info{version="2.3.4"} 1.0\n'
     terminal.answers[proxied("monitor", 9405, "metrics")] = "vgpu_ready 1.0\n"
 
-    found = [(one["service"], one["version"], one["source"]) for one in json_output(terminal, version)["services"]]
+    found = [
+        (service["service"], service["version"], service["source"]) for service in json_output(terminal, version)["services"]
+    ]
 
     assert found == [("dra-plugin", "2.3.4", "metrics"), ("monitor", "0.0.9", "image"), ("webhook", None, "image")]
 

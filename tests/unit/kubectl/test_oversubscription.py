@@ -51,7 +51,10 @@ def test_tables_of_pods_mark_shares_of_an_oversubscribed_gpu(terminal: Terminal,
 
 
 def test_totals_of_models_and_nodes_are_marked(terminal: Terminal) -> None:
-    terminal.objects |= {"resourceslices": [one for number in range(65) for one in slices(f"node-{number}")], "pods": []}
+    terminal.objects |= {
+        "resourceslices": [resource_slice for number in range(65) for resource_slice in slices(f"node-{number}")],
+        "pods": [],
+    }
     terminal.objects["resourceclaims"] = []
 
     lines = terminal.type("top").stdout.splitlines()
@@ -93,10 +96,10 @@ def test_node_marks_allocations_beyond_the_hardware_without_knowing_the_ratio() 
 
 
 def test_node_learns_the_allocatable_amounts_from_dra_plugin() -> None:
-    devices = [device for one in slices(cores=200) for device in one["spec"].get("devices", ())]
+    devices = [device for resource_slice in slices(cores=200) for device in resource_slice["spec"].get("devices", ())]
     state = {
-        "published_devices": {one["name"]: [] for one in devices},
-        "published_capacities": {one["name"]: one["capacity"] for one in devices},
+        "published_devices": {device["name"]: [] for device in devices},
+        "published_capacities": {device["name"]: device["capacity"] for device in devices},
     }
 
     gpus = with_unavailable(Cluster(gpus=gpus_of(USE)), read_dra_state(state), {}).gpus

@@ -53,7 +53,7 @@ def test_shares_of_one_gpu_are_added_up_across_claims() -> None:
 
 @pytest.mark.parametrize(("reported", "claims"), [("a,b", ("a", "b")), ("", ())])
 def test_part_that_only_the_monitor_knows_has_its_claims(reported: str, claims: tuple[str, ...]) -> None:
-    (one,) = USE.containers
-    usage = replace(USE, containers=(replace(one, parts=(replace(one.parts[0], claim=reported),)),))
+    (container,) = USE.containers
+    usage = replace(USE, containers=(replace(container, parts=(replace(container.parts[0], claim=reported),)),))
 
     assert [part.claims for part in with_use((), usage, pod="default/notebook")] == [claims]

@@ -51,7 +51,7 @@ def test_each_version_is_compiled_only_once(program: Path, tmp_path: Path) -> No
     assert len(list((tmp_path / ".cache/kubectl-vgpu").iterdir())) == 2
 
 
-def test_what_somebody_has_cleaned_away_is_there_again(program: Path, tmp_path: Path) -> None:
+def test_removed_files_are_restored(program: Path, tmp_path: Path) -> None:
     _help(program, tmp_path)
     (file,) = (tmp_path / ".cache/kubectl-vgpu").glob("*/vgpu_kubectl/transport/errors.py")
     file.unlink()

@@ -48,7 +48,7 @@ def written_to_stderr(terminal: Terminal, command: str, descriptors: tuple[int, 
     with open(reading, "rb", buffering=0) as file, suppress(OSError):  # a closed terminal ends with EIO
         while more := file.read(4096):
             text += more
-    return [one.rstrip() for one in text.decode().split("\r")[:-1]]
+    return [line.rstrip() for line in text.decode().split("\r")[:-1]]
 
 
 @pytest.mark.parametrize(

@@ -52,7 +52,7 @@ def test_holder_without_a_container_is_idle_only_if_the_report_is_complete(
 
     (gpu,) = with_use(cluster, [usage]).gpus
 
-    assert {one.claim: (one.memory_used_bytes, one.compute_used_percent) for one in gpu.holders} == {
+    assert {holder.claim: (holder.memory_used_bytes, holder.compute_used_percent) for holder in gpu.holders} == {
         "small": (2 * GIB, 0),
         "absent": (of_absent, of_absent),
     }
@@ -68,9 +68,9 @@ def test_who_shows_the_holder_of_a_device_plugin_gpu(terminal: Terminal, name: s
 
     found = json_output(terminal, lambda options, api: who(options, ApiSource(api)), gpu=name)
 
-    ((holder,),) = (one["holders"] for one in found["gpus"])
+    ((holder,),) = (gpu["holders"] for gpu in found["gpus"])
     assert [holder[key] for key in ("pods", "claim", "memory_bytes", "cores_percent")] == [["notebook"], "", 80 * GIB, 100]
-    assert ([one["node"] for one in found["classic"]], found["notes"]) == (nodes, [])
+    assert ([resource["node"] for resource in found["classic"]], found["notes"]) == (nodes, [])
 
 
 def test_summary_of_a_node_counts_models_and_averages_whole_percentages() -> None:
@@ -103,4 +103,4 @@ def test_holder_has_the_sum_of_its_containers_peaks_and_their_shortest_idle_time
     cluster = read_cluster([slice_of("node-a", share_device(3))], [claim("small", device="vgpu-3", gib=8, cores=30)])
 
     for (gpu,) in (with_use(cluster, [usage]).gpus, gpus_of(usage)):
-        assert [(one.memory_peak_bytes, one.idle_s) for one in gpu.holders] == [(4 * GIB, 60)]
+        assert [(holder.memory_peak_bytes, holder.idle_s) for holder in gpu.holders] == [(4 * GIB, 60)]

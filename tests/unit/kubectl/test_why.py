@@ -98,7 +98,7 @@ def test_what_fits_is_no_reason() -> None:
     assert why(memory="60Gi", cores="40") == []
 
 
-def test_ill_gpus_are_named_and_those_with_a_remark_are_not() -> None:
+def test_unhealthy_gpus_are_named_and_those_with_a_remark_are_not() -> None:
     cluster = snapshot_of([slice_of("node-a", share_device(0, taints=(XID,)), share_device(1, gib=10, taints=(INFORMS,)))], [])
 
     assert why(cluster, memory="20Gi", cores="10") == [
@@ -122,7 +122,7 @@ def test_a_cluster_without_gpus_is_said_to_have_none() -> None:
     ]
 
 
-def test_a_whole_gpu_needs_one_that_nobody_has_a_part_of() -> None:
+def test_whole_gpu_request_needs_a_gpu_without_shares() -> None:
     cluster = snapshot_of(published("node-a", h100(0)), [claim("c", "one", "two", device="vgpu-0", gib=1, cores=1)])
 
     assert why(cluster, device_class="gpu-manager") == [
@@ -141,11 +141,11 @@ def _claim(*requests: dict[str, Any], distinct: bool = False) -> dict[str, Any]:
             "name": f"r{place}",
             "exactly": {
                 "deviceClassName": "vgpu-manager",
-                "count": one.get("count", 1),
-                "capacity": {"requests": {"cores": "10", "memory": one["memory"]}},
+                "count": request.get("count", 1),
+                "capacity": {"requests": {"cores": "10", "memory": request["memory"]}},
             },
         }
-        for place, one in enumerate(requests)
+        for place, request in enumerate(requests)
     ]
     constraints = [{"distinctAttribute": "manager.nvidia.com/uuid"}] if distinct else []
     return waiting_claim() | {"spec": {"devices": {"requests": wanted, "constraints": constraints}}}

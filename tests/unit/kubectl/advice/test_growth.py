@@ -54,7 +54,7 @@ class TestEachCommand:
 
         assert ("memory: 32Gi" in text, "budget" in text) == (True, False)
 
-    def test_budget_to_ask_for_includes_the_rollouts_surge(self, terminal, advice):
+    def test_suggested_budget_includes_the_rollouts_surge(self, terminal, advice):
         assert advice(replicas(terminal, **SURGING)) == Mentions(f"{ASK} 136Gi of its 80Gi, including one more pod")
 
     @pytest.mark.parametrize(("memory", "reason"), [("135Gi", "budget does not have it"), ("136Gi", "if the GPUs are full")])

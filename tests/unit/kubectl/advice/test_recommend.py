@@ -277,7 +277,7 @@ def test_logs_of_restarted_containers_and_of_each_workload_are_read_first(shares
     pod["status"]["containerStatuses"][0]["restartCount"] = 1
     shares.add("small", gib=8)
 
-    unread = {one["pod"] for one in shares.found() if one["is_out_of_memory"] is None}
+    unread = {share["pod"] for share in shares.found() if share["is_out_of_memory"] is None}
 
     assert unread == {"web-18", "web-19", "web-20", "web-21", "web-22", "web-23"}
 
@@ -333,22 +333,22 @@ def _requests(shares, monkeypatch, deployments, *, forbidden=()):
         shares.add(f"api{number}", owner=shares.deployment(f"api{number}"))
     shares.publish()
     denial = {"kind": "Status", "code": 403, "reason": "Forbidden", "message": "cannot list"}
-    shares.terminal.answers |= {f"/apis/apps/v1/namespaces/default/{one}": denial for one in forbidden}
+    shares.terminal.answers |= {f"/apis/apps/v1/namespaces/default/{suffix}": denial for suffix in forbidden}
     monkeypatch.setattr(ApiServer, "answer", lambda api, path: paths.append(path.partition("?")[0]) or answer(api, path))
     with opened_api(shares.terminal) as api:
         found = recommend(Namespace(all_namespaces=True, min_observation=3600), api).document["recommendations"]
-    return paths, {one["controller"] for one in found if one["actions"][-1]["command"]}
+    return paths, {share["controller"] for share in found if share["actions"][-1]["command"]}
 
 
 @pytest.mark.parametrize("deployments", [20, 200])
 def test_requests_do_not_grow_with_the_workloads(shares, monkeypatch, deployments):
     paths, controllers = _requests(shares, monkeypatch, deployments)
 
-    assert (len(paths), sum(one.endswith("/log") for one in paths), len(controllers)) == (35, 20, deployments)
+    assert (len(paths), sum(path.endswith("/log") for path in paths), len(controllers)) == (35, 20, deployments)
 
 
 @pytest.mark.parametrize(("deployments", "forbidden", "reads"), [(2, (), 4), (6, ("deployments", "replicasets"), 12)])
 def test_few_controllers_and_those_that_cannot_be_listed_are_read_singly(shares, monkeypatch, deployments, forbidden, reads):
     paths, controllers = _requests(shares, monkeypatch, deployments, forbidden=forbidden)
 
-    assert (sum("sets/api" in one or "deployments/api" in one for one in paths), len(controllers)) == (reads, deployments)
+    assert (sum("sets/api" in path or "deployments/api" in path for path in paths), len(controllers)) == (reads, deployments)

@@ -134,7 +134,7 @@ def test_container_with_two_gpus_is_only_ever_idle(shares, idle_s, commands, gpu
     shares.use(pod, claim="two", device="gpu-4", **SMALL, idle_s=idle_s)
 
     assert shares.advice() == {"two": ("idle", 80, 100, commands)}
-    assert [one["frees_gpus"] for one in shares.found()] == gpus
+    assert [share["frees_gpus"] for share in shares.found()] == gpus
 
 
 def test_idle_mig_device_frees_its_part_and_a_replica_nothing(shares):
@@ -143,7 +143,7 @@ def test_idle_mig_device_frees_its_part_and_a_replica_nothing(shares):
     _, own = shares.add("together", **WHOLE, **SMALL, idle_s=DAY)
     own["status"]["reservedFor"].append({"resource": "pods", "name": "other", "uid": "other"})
 
-    assert [(one["pod"], one["kind"], one["gpu"], one["findings"], one["frees_gpus"]) for one in shares.found()] == [
+    assert [(share["pod"], share["kind"], share["gpu"], share["findings"], share["frees_gpus"]) for share in shares.found()] == [
         ("mig", "mig", 3, ["idle"], 0.14),
         ("sliced", "replica", 3, ["idle"], None),
         ("together", "replica", 3, ["idle"], None),

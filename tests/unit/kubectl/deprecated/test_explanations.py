@@ -95,7 +95,7 @@ def test_a_cluster_without_gpus_is_said_to_have_none() -> None:
     ]
 
 
-def test_a_whole_gpu_needs_one_that_nobody_has_a_part_of() -> None:
+def test_whole_gpu_request_needs_a_gpu_without_shares() -> None:
     assert why(device_class="gpu-manager") == [
         "request gpu needs a whole GPU; the least allocated GPU has 60.0 GiB and 40 % left (node-a, GPU 1); it would fit "
         "on node-a, GPU 1, without default/one, default/two"
@@ -112,11 +112,11 @@ def _claim(*requests: dict[str, Any], distinct: bool = False) -> dict[str, Any]:
             "name": f"r{place}",
             "exactly": {
                 "deviceClassName": "vgpu-manager",
-                "count": one.get("count", 1),
-                "capacity": {"requests": {"cores": "10", "memory": one["memory"]}},
+                "count": request.get("count", 1),
+                "capacity": {"requests": {"cores": "10", "memory": request["memory"]}},
             },
         }
-        for place, one in enumerate(requests)
+        for place, request in enumerate(requests)
     ]
     constraints = [{"distinctAttribute": "manager.nvidia.com/uuid"}] if distinct else []
     return {"spec": {"devices": {"requests": wanted, "constraints": constraints}}}
@@ -197,4 +197,4 @@ def test_other_device_plugin_resources_do_not_count_as_gpus() -> None:
 
 @pytest.mark.parametrize("device_class", ["nic.example.com", driver.HOTPLUG_CLASS])
 def test_request_for_no_gpu_is_no_reason(device_class: str) -> None:
-    assert [one for one in why(device_class=device_class) if "needs" in one] == []
+    assert [reason for reason in why(device_class=device_class) if "needs" in reason] == []

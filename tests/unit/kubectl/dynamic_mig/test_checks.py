@@ -51,8 +51,12 @@ def node(terminal: Terminal) -> Terminal:
 
 
 def findings(terminal: Terminal, *words: str) -> list[str]:
-    found = (one for one in json_output(terminal, doctor, node="")["findings"] if any(word in one["said"] for word in words))
-    return [f"{one['verdict']}: {one['said']} → {one['advice']}" for one in found]
+    found = (
+        finding
+        for finding in json_output(terminal, doctor, node="")["findings"]
+        if any(word in finding["said"] for word in words)
+    )
+    return [f"{finding['verdict']}: {finding['said']} → {finding['advice']}" for finding in found]
 
 
 def test_a_working_node_has_no_failure(node: Terminal) -> None:
@@ -127,7 +131,7 @@ def test_the_bundle_has_the_log_of_gpu_setup(node: Terminal) -> None:
 def test_selftest_requests_a_placement_only_if_one_is_open() -> None:
     full = published("node-a", with_instance(dynamic_gpu(0), "7g.80gb", 0), rules=pool_rules())
 
-    assert [kinds.has_placements(one) for one in (SLICES, full, published("node-a", with_mig(0)))] == [True, False, False]
+    assert [kinds.has_placements(slices) for slices in (SLICES, full, published("node-a", with_mig(0)))] == [True, False, False]
 
 
 @pytest.mark.parametrize(
@@ -140,12 +144,17 @@ def test_selftest_requests_a_placement_only_if_one_is_open() -> None:
     ],
 )
 def test_selftest_compares_the_instance_with_its_placement(changes: dict[str, Any], failures: list[str]) -> None:
-    device = next(one for some in SLICES for one in some["spec"].get("devices", ()) if one["name"] == "gpu-2-mig-19-6-1")
+    device = next(
+        device
+        for resource_slice in SLICES
+        for device in resource_slice["spec"].get("devices", ())
+        if device["name"] == "gpu-2-mig-19-6-1"
+    )
     result = DeviceResult(count=1, uuid="ab" * 16, total_bytes=9984 * MIB, multiprocessors=16, largest_bytes=9600 * MIB)
 
     checks = validate_device(encode_trial(replace(result, **changes)), "mig", device=device, node=None)
 
-    assert [one.message for one in checks if one.name == "device" and one.result != "pass"] == failures
+    assert [check.message for check in checks if check.name == "device" and check.result != "pass"] == failures
 
 
 def test_selftest_requires_that_the_monitor_sees_the_instance() -> None:

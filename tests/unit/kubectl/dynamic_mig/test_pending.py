@@ -87,7 +87,11 @@ def test_twelve_memory_slices_are_allocated_and_explained() -> None:
 def test_static_instance_with_a_suffix_fits_beside_placements(name: str, has_room: bool) -> None:
     slices = published("node-a", with_instance(dynamic_gpu(0, "rtx-pro-6000"), name, 9), rules=pool_rules())
 
-    assert [on(slices, [], profile(one)).fits for one in (name, "2g.48gb", "4g.96gb")] == [True, has_room, False]
+    assert [on(slices, [], profile(profile_name)).fits for profile_name in (name, "2g.48gb", "4g.96gb")] == [
+        True,
+        has_room,
+        False,
+    ]
     assert (Mentions("all media engines", "node-a, GPU 0") in on(slices, [], profile("4g.96gb")).reasons) == (not has_room)
 
 
@@ -121,7 +125,7 @@ def test_tainted_placements_are_named() -> None:
 def test_each_layout_of_mig_parted_fits_on_one_gpu(board: str) -> None:
     for name, counts in LAYOUTS[board].items():
         slices = dynamic_node("node-a", board, gpus=1, pool=f"mig: instances\nmigProfiles: {list(counts)}")
-        requests = [profile(one, count=count) for one, count in counts.items()]
+        requests = [profile(profile_name, count=count) for profile_name, count in counts.items()]
 
         assert on(slices, [], *requests).fits is True, name
         assert on(slices, [], *requests, requests[-1]).fits is False, name
@@ -171,7 +175,7 @@ def test_a_missing_admin_device_is_named_with_its_flag() -> None:
     ],
 )
 def test_a_failed_prepare_leads_to_the_state_of_gpu_setup(terminal: Terminal, ready: list[bool], expected: list[str]) -> None:
-    helpers = [our_pod("gpu-setup", node="node-a", port=1, is_ready=one) for one in ready]
+    helpers = [our_pod("gpu-setup", node="node-a", port=1, is_ready=is_ready) for is_ready in ready]
     pod = pod_with("notebook", "small") | {"status": {"phase": "Pending"}}
     failure = {"reason": "FailedPrepareDynamicResources", "message": "Failed to prepare dynamic resources: gpu-setup unreachable"}
     terminal.objects["pods"] = [pod, our_pod("dra-plugin", node="node-a", port=9401), *helpers]

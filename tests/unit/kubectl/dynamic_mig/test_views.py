@@ -43,13 +43,13 @@ def lines(terminal: Terminal, *arguments: str) -> list[str]:
 
 
 def gpu_with(slices: list[Object], *devices: str) -> Gpu:
-    (gpu,) = read_cluster(slices, [claim(one, one, device=one) for one in devices]).gpus
+    (gpu,) = read_cluster(slices, [claim(device, device, device=device) for device in devices]).gpus
     return gpu
 
 
 def fitting(gpu: Gpu) -> dict[str, int]:
     assert gpu.dynamic_mig
-    return {one.profile: len(one.devices) for one in gpu.dynamic_mig.fitting_profiles}
+    return {profile.profile: len(profile.devices) for profile in gpu.dynamic_mig.fitting_profiles}
 
 
 def test_top_has_one_row_for_a_gpu_and_lists_what_still_fits(fragmented: Terminal) -> None:
@@ -69,8 +69,8 @@ def test_top_has_one_row_for_a_gpu_and_lists_what_still_fits(fragmented: Termina
 def test_json_counts_instances_and_not_placements(fragmented: Terminal) -> None:
     gpu, other = json.loads(fragmented.type("top", "-o", "json").stdout)["gpus"]
 
-    assert [(one["mig_devices"], one["physical_memory_bytes"] // MIB) for one in (gpu, other)] == [(2, 81152), (1, 81152)]
-    assert [(one["device"], one["slices"]) for one in gpu["dynamic_mig"]["instances"]] == [
+    assert [(entry["mig_devices"], entry["physical_memory_bytes"] // MIB) for entry in (gpu, other)] == [(2, 81152), (1, 81152)]
+    assert [(instance["device"], instance["slices"]) for instance in gpu["dynamic_mig"]["instances"]] == [
         ("gpu-2-mig-19-2-1", [2]),
         ("gpu-2-mig-19-6-1", [6]),
     ]
@@ -118,11 +118,13 @@ def test_a_profile_is_listed_exactly_if_the_allocator_finds_it(board: str) -> No
     for _ in range(10):
         held: list[str] = []
         while (layout := gpu_with(slices, *held).dynamic_mig) and layout.fitting_profiles:
-            held.append(random.choice([name for one in layout.fitting_profiles for name in one.devices]))
-            cluster = snapshot_of(slices, [claim(one, one, device=one) for one in held])
-            claims = {one: claim_for(request("mig-manager", f"{ATTRIBUTES}.profile == '{one}'")) for one in profiles}
+            held.append(random.choice([name for profile in layout.fitting_profiles for name in profile.devices]))
+            cluster = snapshot_of(slices, [claim(device, device, device=device) for device in held])
+            claims = {profile: claim_for(request("mig-manager", f"{ATTRIBUTES}.profile == '{profile}'")) for profile in profiles}
 
-            assert list(fitting(gpu_with(slices, *held))) == [one for one in profiles if verdict(cluster, claims[one]).fits]
+            assert list(fitting(gpu_with(slices, *held))) == [
+                profile for profile in profiles if verdict(cluster, claims[profile]).fits
+            ]
 
 
 def test_an_instance_that_cannot_be_destroyed_leaves_the_rest_of_the_gpu_schedulable() -> None:
@@ -170,11 +172,13 @@ def test_the_trend_is_relative_to_the_gpu_and_not_to_its_instances() -> None:
 
 
 def test_vgpuctl_shows_admin_access_on_the_gpus_that_it_knows() -> None:
-    results = tuple(replace(WHOLE, device=DeviceName("admin"), gpu_uuid=gpu_uuid(one), has_admin_access=True) for one in (2, 3))
-    admin, whole = (KnownClaim(record=replace(RECORD, results=one), holders=()) for one in (results, (WHOLE,)))
+    results = tuple(
+        replace(WHOLE, device=DeviceName("admin"), gpu_uuid=gpu_uuid(index), has_admin_access=True) for index in (2, 3)
+    )
+    admin, whole = (KnownClaim(record=replace(RECORD, results=devices), holders=()) for devices in (results, (WHOLE,)))
 
     def holders(cluster: Cluster) -> dict[int, list[str]]:
-        return {gpu.number: [one.device for one in gpu.holders] for gpu in cluster.gpus}
+        return {gpu.number: [holder.device for holder in gpu.holders] for gpu in cluster.gpus}
 
     assert holders(cluster_of([admin], gpus_of(USE))) == {2: ["admin"], 3: ["admin"]}
     assert holders(cluster_of([admin, whole])) == {2: ["admin", "gpu-2"]}

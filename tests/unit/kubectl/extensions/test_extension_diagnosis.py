@@ -89,10 +89,10 @@ def test_the_page_lists_companions_and_opted_in_pods_that_the_node_rejects() -> 
 
 def test_doctor_takes_neither_a_pending_shrink_nor_an_opt_in_for_a_leak() -> None:
     claims = [extension_claim("more"), claim("plug", device="hotplug")]
-    for one in claims:
-        one["metadata"]["deletionTimestamp"] = LONG_AGO
+    for resource_claim in claims:
+        resource_claim["metadata"]["deletionTimestamp"] = LONG_AGO
 
-    assert [(one.verdict, one.said) for one in check_claims(claims, now=datetime(2026, 1, 2, tzinfo=UTC))] == [
+    assert [(finding.verdict, finding.said) for finding in check_claims(claims, now=datetime(2026, 1, 2, tzinfo=UTC))] == [
         ("note", "these extensions were deleted, and still hold their share: default/more"),
         ("ok", "no unused claim holds a GPU"),
     ]
@@ -106,4 +106,4 @@ def test_doctor_requires_the_policy_where_nodes_accept_extensions(terminal: Term
 
     findings = json.loads(terminal.type("doctor", "-o", "json").stdout)["findings"]
 
-    assert [one["verdict"] for one in findings if "admission polic" in one["said"]] == [verdict]
+    assert [finding["verdict"] for finding in findings if "admission polic" in finding["said"]] == [verdict]

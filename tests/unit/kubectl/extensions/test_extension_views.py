@@ -53,7 +53,7 @@ def _lines(terminal: Terminal, *arguments: str) -> list[str]:
 
 def _holders(*claims: Object) -> list[tuple[tuple[str, ...], str, int, int]]:
     holders = [holder for gpu in read_cluster(SLICES, claims).gpus for holder in gpu.holders]
-    return sorted((one.names, one.claim, one.memory_bytes // GIB, one.cores_percent) for one in holders)
+    return sorted((holder.names, holder.claim, holder.memory_bytes // GIB, holder.cores_percent) for holder in holders)
 
 
 def test_who_has_one_row_for_the_target_on_each_gpu(extended: Terminal) -> None:

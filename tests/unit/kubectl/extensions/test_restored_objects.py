@@ -20,7 +20,7 @@ OWNER = [{"kind": "Pod", "name": "notebook", "uid": OTHER_UID}]
 def _findings(terminal: Terminal, *claims: Object) -> list[tuple[str, str, str]]:
     terminal.objects["resourceclaims"] = [*claims, OWN]
     found = json_output(terminal, doctor, node="")["findings"]
-    return [(one["verdict"], one["said"], one["advice"]) for one in found if "backup.md" in one["advice"]]
+    return [(finding["verdict"], finding["said"], finding["advice"]) for finding in found if "backup.md" in finding["advice"]]
 
 
 def _with(document: Object, **metadata: Any) -> Object:

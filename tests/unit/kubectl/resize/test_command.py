@@ -54,7 +54,7 @@ def _interrupt(*arguments: str, after: str, number: int) -> str:
 
 
 def _names(api: WritableApi) -> list[str]:
-    return [one["metadata"]["name"] for resource in ("pods", "resourceclaims") for one in api.objects(resource)]
+    return [document["metadata"]["name"] for resource in ("pods", "resourceclaims") for document in api.objects(resource)]
 
 
 def _emit(api: WritableApi, reason: str, message: str) -> None:

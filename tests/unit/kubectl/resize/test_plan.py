@@ -22,7 +22,7 @@ _PENDING = _A[0] | {"status": {}}, _A[1] | {"status": {"phase": "Pending"}}
 def _target(*extensions: tuple[Object, Object], device: str = "vgpu-3", cores: int = 20, policy: str = "fixed") -> Target:
     own = claim("small", "notebook", device=device, gib=4, cores=cores)
     own["metadata"]["annotations"] = {"nvidia.com/vgpu-compute-policy": policy}
-    return read_target(notebook(), None, claims=[own, *(one for one, _ in extensions)], pods=[one for _, one in extensions])
+    return read_target(notebook(), None, claims=[own, *(pod for pod, _ in extensions)], pods=[claim for _, claim in extensions])
 
 
 def _resize(target: Target, gib: float | None, cores: int | None = None, *, free: Size | None = None) -> Plan:
@@ -31,7 +31,11 @@ def _resize(target: Target, gib: float | None, cores: int | None = None, *, free
 
 
 def _summary(plan: Plan) -> tuple[str, str, str]:
-    return str(plan.add.size) if plan.add else "", "".join(one.claim for one in plan.remove), str(plan.changes[0].after)
+    return (
+        str(plan.add.size) if plan.add else "",
+        "".join(extension.claim for extension in plan.remove),
+        str(plan.changes[0].after),
+    )
 
 
 @pytest.mark.parametrize(
@@ -144,7 +148,7 @@ def test_reset_cancels_pending_extensions_and_keeps_attached_gpus() -> None:
 
 
 def test_detach_removes_only_the_attached_gpu() -> None:
-    assert [one.claim for one in plan_detach(_target(_A, _ATTACHED), gpu=None).remove] == ["c"]
+    assert [extension.claim for extension in plan_detach(_target(_A, _ATTACHED), gpu=None).remove] == ["c"]
 
 
 @pytest.mark.parametrize(
@@ -207,7 +211,10 @@ def test_one_of_several_containers_is_chosen_by_flag_or_annotation() -> None:
     pod["metadata"]["annotations"] = {"kubectl.kubernetes.io/default-container": "side"}
     targets = [read_target(pod, name, claims=[own, _A[0]], pods=[_A[1]]) for name in ("main", None)]
 
-    assert [[(one.gpu, one.limit.memory_bytes >> 30) for one in target.shares] for target in targets] == [[(3, 8)], [(5, 4)]]
+    assert [[(share.gpu, share.limit.memory_bytes >> 30) for share in target.shares] for target in targets] == [
+        [(3, 8)],
+        [(5, 4)],
+    ]
 
 
 @pytest.mark.parametrize(("gib", "cores", "flag"), [(16, 30, "--memory 16Gi"), (12, 40, "--cores 40")])

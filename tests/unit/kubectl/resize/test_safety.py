@@ -41,8 +41,8 @@ class User:
         return str(answer.encode("json") if options.output else answer.shown[0])
 
     def grow(self, *gib: int) -> None:
-        for one in gib:
-            self.run(f"--memory {one}Gi")
+        for size in gib:
+            self.run(f"--memory {size}Gi")
 
     def rejected(self, flags: str, verb: str = "resize") -> str:
         before = self.gpu.size, self.gpu.companions
@@ -53,7 +53,7 @@ class User:
 
     def follow(self, message: str, line: str, verb: str = "resize") -> list[str]:
         """Runs each command in the line of the message that has these words."""
-        (advice,) = (one for one in message.splitlines() if line in one)
+        (advice,) = (text for text in message.splitlines() if line in text)
         commands: list[str] = re.findall(r"`(--[^`]+)`", advice)
         for flags in commands:
             self.run(flags, verb)
@@ -290,7 +290,7 @@ def test_manifests_of_a_growth_need_no_deletion(user: User) -> None:
 
 def test_denied_deletion_rolls_a_merge_back(user: User, gpu: CrowdedGpu, monkeypatch: pytest.MonkeyPatch) -> None:
     user.grow(9, 10, 11)
-    protected, write = {one["metadata"]["name"] for one in gpu.objects("pods")}, gpu.write
+    protected, write = {pod["metadata"]["name"] for pod in gpu.objects("pods")}, gpu.write
 
     def protect(method: str, path: str, body: Object) -> Object:
         if method == "DELETE" and path.rpartition("/")[2] in protected:
@@ -342,7 +342,7 @@ def test_random_resizes_keep_few_extensions_and_all_advice_works(user: User, gpu
             assert min(gpu.limits) >= min(before, mib << 20)
         except Rejected as error:
             assert min(gpu.limits) == gpu.size.memory_bytes == before
-            lines = [one for one in str(error).splitlines() if "resize twice" in one or "size that fits" in one]
+            lines = [line for line in str(error).splitlines() if "resize twice" in line or "size that fits" in line]
             if lines and not (obstacle == "GPU" and "if the GPU has room" in lines[0]):
                 user.follow(lines[0], "`--")
         counts.append(gpu.companions)

@@ -12,8 +12,8 @@ from vgpu_kubectl.model.objects.names import parse_namespace
 
 
 def test_values_up_to_the_bounds_are_accepted_in_each_unit() -> None:
-    assert [parse_memory_bytes(one) for one in ("1024Mi", "2Gi")] == [1_073_741_824, 2_147_483_648]
-    assert [parse_timeout_s(one) for one in ("1", "90s", "60m")] == [1, 90, 3600]
+    assert [parse_memory_bytes(text) for text in ("1024Mi", "2Gi")] == [1_073_741_824, 2_147_483_648]
+    assert [parse_timeout_s(text) for text in ("1", "90s", "60m")] == [1, 90, 3600]
     assert parse_namespace("team-a") == "team-a"
 
 

@@ -62,7 +62,7 @@ def _checks(host: Node, dev_dir: Path, **environment: str) -> list[str]:
             log += _read_until("end", probe.stdout)
         finally:
             os.killpg(probe.pid, signal.SIGKILL)
-    return [f"{one.result} {one.name}: {one.message}" for one in (validate_closed(log), *validate_attached(log, _LIMIT))]
+    return [f"{check.result} {check.name}: {check.message}" for check in (validate_closed(log), *validate_attached(log, _LIMIT))]
 
 
 def test_a_driver_that_skips_closed_nodes_passes(host: Node, tmp_path: Path, library: str) -> None:
@@ -107,4 +107,4 @@ def test_an_attached_gpu_without_a_limit_fails(host: Node, tmp_path: Path) -> No
 def test_a_probe_that_hangs_fails() -> None:
     checks = [validate_closed(""), *validate_attached("", _LIMIT)]
 
-    assert [(one.name, one.result) for one in checks] == [("attach-closed", "fail"), ("attach-visible", "fail")]
+    assert [(check.name, check.result) for check in checks] == [("attach-closed", "fail"), ("attach-visible", "fail")]

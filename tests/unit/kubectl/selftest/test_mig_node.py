@@ -50,4 +50,4 @@ def test_the_checks_follow_the_metrics(terminal: Terminal, metrics: str | None, 
         terminal.answers[proxied("dra-plugin", 9401, "metrics")] = metrics
 
     with opened_api(terminal) as api:
-        assert [f"{one.result}: {one.message}" for one in read_mig_checks(api, "node-a")] == expected
+        assert [f"{check.result}: {check.message}" for check in read_mig_checks(api, "node-a")] == expected

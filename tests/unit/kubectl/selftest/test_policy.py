@@ -211,13 +211,15 @@ def test_an_unschedulable_pod_is_blocked() -> None:
     ],
 )
 def test_a_wrong_probe_result_fails_only_its_own_check(step: ProbeStep, change: Object, name: str, fact: str) -> None:
-    results = {one: StepResult(step=one, requested_bytes=512 << 20, total_bytes=_LIMIT, device_bytes=_LIMIT) for one in ProbeStep}
+    results = {
+        step: StepResult(step=step, requested_bytes=512 << 20, total_bytes=_LIMIT, device_bytes=_LIMIT) for step in ProbeStep
+    }
     for above in (ProbeStep.ABOVE, ProbeStep.SECOND_ABOVE):
         results[above] = replace(results[above], error="cuMemAlloc_v2 returned CUDA_ERROR_OUT_OF_MEMORY")
     results[step] = replace(results[step], **change)
     log = "\n".join([*map(encode_result, results.values()), "last words"])
 
-    (failed,) = (one for one in cuda_checks.validate_log(log, _LIMIT) if one.result == "fail")
+    (failed,) = (check for check in cuda_checks.validate_log(log, _LIMIT) if check.result == "fail")
 
     assert failed.name == name
     assert fact in f"{failed.message} / {failed.remedy}"
@@ -235,4 +237,4 @@ def test_a_reading_exactly_at_its_bounds_passes() -> None:
 
 
 def test_a_probe_without_output_fails() -> None:
-    assert [(one.name, one.result) for one in cuda_checks.validate_log("", _LIMIT)] == [("cuda", "fail")]
+    assert [(check.name, check.result) for check in cuda_checks.validate_log("", _LIMIT)] == [("cuda", "fail")]

@@ -78,4 +78,4 @@ def test_strategy_is_skipped_on_a_node_without_its_component(terminal: Terminal,
         checks = list(SharingRun(api, ProbeJob(api), node="node-a", limit_bytes=2 << 30, timeout_s=1, scope=scope).checks())
 
     message = f"requires components/{component}, which does not run on node-a"
-    assert [(one.name, one.result, one.message) for one in checks] == [(strategy, "skip", message)]
+    assert [(check.name, check.result, check.message) for check in checks] == [(strategy, "skip", message)]

@@ -32,7 +32,7 @@ _DRIVER_LIMITS: Object = {"driverLimitsMemory": {"bool": True}}
 def _checks(log: str, kind: str = "share", *, has_compute: bool = False, **attributes: Object) -> dict[str, Check]:
     checks = validate_share(log, Scope(kind=kind, has_compute=has_compute), LIMIT_BYTES, {"attributes": attributes})
     # The tests' cgroup is a writable directory.
-    return {one.name: one for one in checks if one.name != "driver-read-only"}
+    return {check.name: check for check in checks if check.name != "driver-read-only"}
 
 
 def _run(container: ProbeContainer, *defects: str) -> dict[str, Check]:
@@ -44,7 +44,7 @@ def _not_passed(checks: dict[str, Check]) -> dict[str, str]:
 
 
 def _lines(checks: Iterable[Check]) -> list[str]:
-    return [f"{one.result} {one.name}: {one.message}" for one in checks]
+    return [f"{check.result} {check.name}: {check.message}" for check in checks]
 
 
 def _leave_free(container: ProbeContainer, free_mib: int) -> None:
@@ -158,7 +158,7 @@ def test_oversubscription_covers_only_some_routes(container: ProbeContainer, def
 
     checks = _checks(log, memoryRatio={"int": 200})
 
-    assert {name for name, check in checks.items() if check.result in ("warn", "fail")} == {f"route-{one}" for one in warned}
+    assert {name for name, check in checks.items() if check.result in ("warn", "fail")} == {f"route-{route}" for route in warned}
     assert checks["route-vmm"].message.startswith("1680 MiB, more than the resident 1024 MiB, was")
     assert checks["share-usable"].result == "pass"
 
@@ -258,7 +258,7 @@ def test_a_memory_only_share_passes_without_limiting_managed_memory(container: P
     *checks, read_only = validate_share(container.run(_SHARE), Scope(kind="memory-only"), LIMIT_BYTES, None)
 
     report = "not judged, because this share does not limit managed memory: 128 MiB + 1680 MiB was allowed"
-    assert _lines(one for one in checks if one.result != "pass") == [
+    assert _lines(check for check in checks if check.result != "pass") == [
         f"skip route-managed: {report}",
         f"skip route-host-managed: {report}",
     ]
@@ -305,7 +305,9 @@ def test_a_mig_device_has_only_its_own_memory(tmp_path: Path, native: Path) -> N
     )
 
     checks = validate_device(log, "mig", device=device, node=None)
-    assert [(one.name, one.result) for one in checks] == [(name, "pass") for name in ("cuda", "device", "kernel", "above-limit")]
+    assert [(check.name, check.result) for check in checks] == [
+        (name, "pass") for name in ("cuda", "device", "kernel", "above-limit")
+    ]
 
 
 @pytest.mark.parametrize(

@@ -126,7 +126,7 @@ def test_gpus_that_pods_get_as_a_resource_are_counted_once(terminal: Terminal) -
     }
 
 
-def test_a_user_without_rights_learns_which_one_is_missing(terminal: Terminal) -> None:
+def test_user_without_permissions_learns_which_one_is_missing(terminal: Terminal) -> None:
     terminal.objects |= dict.fromkeys(("resourceslices", "resourceclaims", "nodes", "pods", "events", "deviceclasses"))
     with started(terminal) as process:
         shown = read(process)
@@ -162,7 +162,7 @@ def test_ctrl_c_ends_the_program(terminal: Terminal) -> None:
     assert (process.returncode, complaints) == (130, "")
 
 
-def test_a_number_that_is_no_port_is_refused(terminal: Terminal) -> None:
+def test_invalid_port_is_rejected(terminal: Terminal) -> None:
     refused = terminal.type("ui", "--port", "99999")
 
     assert (refused.returncode, refused.stderr.splitlines()[-1]) == (

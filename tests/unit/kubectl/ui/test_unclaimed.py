@@ -40,7 +40,7 @@ def waiting(terminal: Terminal, **objects: list[Object] | None) -> dict[str, lis
         **objects,
     }
     document = json_output(terminal, lambda _, api: CommandResult(document=PageReader(api).read(()), shown=[]))
-    return {one["pod"]: one["reasons"] for one in document["waiting"]}
+    return {entry["pod"]: entry["reasons"] for entry in document["waiting"]}
 
 
 @pytest.mark.parametrize("cause", ["namespace default is limited to 8 GiB", "failed calling webhook"])

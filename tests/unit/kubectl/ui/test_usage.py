@@ -50,7 +50,7 @@ def test_distant_nodes_are_queried_only_on_screen_and_expire(terminal: Terminal)
         now_s = 300
         expired, _ = usage.refresh(nodes, [])
 
-    assert [[use.node for use in one] for one in (uses, kept, expired)] == [["node-999"], ["node-999"], []]
+    assert [[use.node for use in node_usages] for node_usages in (uses, kept, expired)] == [["node-999"], ["node-999"], []]
     assert notes[-1] == "Usage is queried on the first 128 of 1,000 nodes, and on those that you scroll to."
 
 

@@ -53,14 +53,14 @@ def shown(*pods: Object, events: tuple[Object, ...] = ()) -> dict[str, list[str]
     noted: dict[tuple[str, str], Object] = {}
     claims = record_claims(CLAIMS, pods, noted)
     cluster = snapshot_of([slice_of("node-a", share_device(0))], claims, [classic_node("node-b", 2)])
-    return {one["pod"]: one["reasons"] for one in explain_pending(pods, events, noted, DEFAULT_CLASSES, lambda: cluster)}
+    return {entry["pod"]: entry["reasons"] for entry in explain_pending(pods, events, noted, DEFAULT_CLASSES, lambda: cluster)}
 
 
 def shown_by_deprecated(*pods: Object, events: tuple[Object, ...] = ()) -> dict[str, list[str]]:
     unserved: dict[tuple[str, str], Object] = {}
     claims = note_unserved(CLAIMS, unserved)
     cluster = read_cluster([slice_of("node-a", share_device(0))], claims, [classic_node("node-b", 2)])
-    return {one["pod"]: one["reasons"] for one in explain_waiting(pods, events, unserved, cluster, DEFAULT_CLASSES)}
+    return {entry["pod"]: entry["reasons"] for entry in explain_waiting(pods, events, unserved, cluster, DEFAULT_CLASSES)}
 
 
 BOTH = pytest.mark.parametrize("shown", [shown, shown_by_deprecated])
@@ -85,7 +85,7 @@ def test_a_pod_waits_for_a_claim_or_for_a_resource(shown) -> None:
 
 
 @BOTH
-def test_a_pod_that_asks_for_no_gpu_is_not_shown(shown) -> None:
+def test_a_pod_that_requests_no_gpu_is_not_shown(shown) -> None:
     assert shown(pending("other"), events=(warning("other", "no such image"),)) == {}
 
 
@@ -121,4 +121,4 @@ def test_extended_resource_is_explained_only_before_scheduling() -> None:
 
     (found,) = explain_pending(pods, (), {}, classes, lambda: full)
 
-    assert (found["pod"], ["default/holder" in one for one in found["reasons"]]) == ("default/new", [True])
+    assert (found["pod"], ["default/holder" in reason for reason in found["reasons"]]) == ("default/new", [True])

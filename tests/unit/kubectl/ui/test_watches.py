@@ -59,7 +59,7 @@ class Server(ThreadingUnixStreamServer):
 
 
 class Bench:
-    """The page's reader, and an API server that can go away."""
+    """The page's reader, and an API server that can become unavailable."""
 
     def __init__(self, known: Object, socket: Path, api: Api) -> None:
         self.known, self.server, self.socket = known, Recording(known), socket
@@ -83,7 +83,7 @@ class Bench:
         wait_until(lambda: shown() == [f"default/{name}" for name in names], f"the page shows {names}")
 
     def lists(self, path: str) -> int:
-        return [urlsplit(one).path for one in self.server.read].count(path)
+        return [urlsplit(url).path for url in self.server.read].count(path)
 
     def drop(self, *changes: tuple[str, Object | None, Object | None], compacts: bool = False) -> None:
         self.now_s += 5
@@ -91,7 +91,7 @@ class Bench:
 
 
 def watch_threads() -> int:
-    return sum(one.name == "watch" for one in threading.enumerate())
+    return sum(thread.name == "watch" for thread in threading.enumerate())
 
 
 @contextmanager
@@ -124,12 +124,12 @@ def bench(terminal: Terminal) -> Iterator[Bench]:
 
 def test_a_refresh_shows_the_same_and_lists_nothing(bench: Bench) -> None:
     first = bench.load()
-    assert sorted({one for one in bench.server.read if bench.server.read.count(one) > 1}) == []
+    assert sorted({url for url in bench.server.read if bench.server.read.count(url) > 1}) == []
     bench.server.read.clear()
 
     assert bench.refresh() == first
     assert (first["waiting"][0]["pod"], first["budgets"][0]["charged_mib"]) == ("default/trainer", 212992)
-    assert [one for one in bench.server.read if "?" in one] == []
+    assert [url for url in bench.server.read if "?" in url] == []
 
 
 def test_changes_arrive_without_a_list(bench: Bench) -> None:
@@ -158,7 +158,7 @@ def test_changes_during_a_dropped_connection_are_not_lost(bench: Bench, compacts
     assert bench.lists(CLAIMS) == lists
 
 
-def test_an_api_server_that_goes_away_is_reported_and_watched_again_when_it_returns(bench: Bench, monkeypatch) -> None:
+def test_unavailable_api_server_is_reported_and_watched_again_when_it_returns(bench: Bench, monkeypatch) -> None:
     bench.load()
     submit, requests = bench.api._threads.submit, []
     monkeypatch.setattr(bench.api._threads, "submit", lambda *call: requests.append(request := submit(*call)) or request)
@@ -212,7 +212,7 @@ def test_lists_that_were_replaced_are_freed(bench: Bench) -> None:
     for _ in range(3):
         bench.server.watched.clear()
         bench.load()
-        counts.append(sum(type(one) is WatchedList for one in gc.get_objects()))
+        counts.append(sum(type(instance) is WatchedList for instance in gc.get_objects()))
         bench.drop(("resourceclaims", None, NEW), ("resourceclaims", NEW, None), compacts=True)
         wait_until(lambda: not watch_threads(), "the watches have expired")
 

@@ -105,7 +105,8 @@ def test_requests_are_placed_together_on_an_h100_and_an_l4(document: Object, fit
 def test_request_policy_rounds_and_limits(ratio: int, cores: list[str], fits: bool) -> None:
     slices = published("node-a", h100(0), rules=PublishRules(ratios=Ratios(cores_percent=ratio)))
     requests = [
-        request("vgpu-manager", capacity={"requests": {"memory": "1Gi"} | ({"cores": one} if one else {})}) for one in cores
+        request("vgpu-manager", capacity={"requests": {"memory": "1Gi"} | ({"cores": percent} if percent else {})})
+        for percent in cores
     ]
 
     assert verdict(snapshot_of(slices), claim_for(*requests)).fits is fits
@@ -134,8 +135,8 @@ def test_tainted_gpu_needs_a_toleration() -> None:
 
 def test_only_a_complete_newest_generation_counts() -> None:
     newer = published("node-a", h100(0))
-    for one in newer:
-        one["spec"]["pool"]["generation"] = 2
+    for resource_slice in newer:
+        resource_slice["spec"]["pool"]["generation"] = 2
 
     assert verdict(snapshot_of([*MIXED, newer[1]]), claim_for(WHOLE)).reasons[-1] == Mentions("node-a", "incomplete")
     assert verdict(snapshot_of([*newer, *MIXED]), claim_for(WHOLE, WHOLE)).fits is False
@@ -182,7 +183,11 @@ def test_admin_access_needs_nothing_and_takes_nothing_since_1_38() -> None:
     busy, idle = (snapshot_of(ONE, claims, charges_admin_access=False) for claims in ([held("a", 79, 100)], []))
     admin = {**WHOLE, "adminAccess": True}
 
-    assert [verdict(busy, claim_for(one)).fits for one in (share(1, 1, adminAccess=True), admin, WHOLE)] == [True, True, False]
+    assert [verdict(busy, claim_for(gpu_request)).fits for gpu_request in (share(1, 1, adminAccess=True), admin, WHOLE)] == [
+        True,
+        True,
+        False,
+    ]
     assert verdict(idle, claim_for(admin), claim_for(WHOLE, name="second")).fits is True
     assert verdict(idle, claim_for(admin, WHOLE)).fits is False  # a claim gets a device only once
 

@@ -13,7 +13,11 @@ def test_packed_pod_gets_the_same_reasons_and_advice() -> None:
     snapshot = snapshot_of(published("node-a", l4(0), l4(1)), [claim("other", "other", device="vgpu-0", gib=20, cores=10)])
     written = claim_for(share(20, 10, count=2))
     patch = plan_steering(pod_for("new"), NodePolicy.BINPACK, namespaces={})
-    added = {one["path"].removeprefix("/spec/"): one["value"] for one in patch if one["path"].startswith("/spec/")}
+    added = {
+        operation["path"].removeprefix("/spec/"): operation["value"]
+        for operation in patch
+        if operation["path"].startswith("/spec/")
+    }
 
     found = verdict(snapshot, written | {"spec": with_preferences(written["spec"], "r0")}, **added)
 

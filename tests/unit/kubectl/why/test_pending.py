@@ -101,7 +101,7 @@ def test_higher_priority_does_not_preempt(spec: Object, more: list[str]) -> None
 
 def test_gates_of_kueue_are_explained_together_and_name_the_queue() -> None:
     gates = ("kueue.x-k8s.io/admission", "example.com/approval", "kueue.x-k8s.io/topology")
-    pod = pod_for("new", WANTED, schedulingGates=[{"name": one} for one in gates])
+    pod = pod_for("new", WANTED, schedulingGates=[{"name": gate} for gate in gates])
     pod["metadata"]["labels"] = {"kueue.x-k8s.io/queue-name": "gpus"}
 
     assert evaluate_pending(pod, [WANTED], snapshot_of(SLICES)).reasons == [
@@ -113,7 +113,7 @@ def test_gates_of_kueue_are_explained_together_and_name_the_queue() -> None:
 
 @pytest.mark.parametrize(("reasons", "is_absent"), [([], True), (["SchedulingGated"], True), (["Unschedulable"], False)])
 def test_other_scheduler_is_named(reasons: list[str], is_absent: bool) -> None:
-    status = {"conditions": [{"type": "PodScheduled", "reason": one} for one in reasons]}
+    status = {"conditions": [{"type": "PodScheduled", "reason": reason} for reason in reasons]}
 
     found = evaluate_pending(pod_for("new", WANTED, schedulerName="volcano") | {"status": status}, [WANTED], snapshot_of(SLICES))
 

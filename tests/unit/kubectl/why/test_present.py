@@ -34,7 +34,7 @@ def condition(name: str, since: str = LATER, status: str = "True") -> Object:
 
 def daemon_set(name: str, *services: str, release: str = "") -> Object:
     pod = our_pod(services[0], node="", port=1)
-    pod["spec"] = {"containers": [{"name": one} for one in services], "nodeSelector": LABEL}
+    pod["spec"] = {"containers": [{"name": service} for service in services], "nodeSelector": LABEL}
     labels, annotations = {"app.kubernetes.io/part-of": "vgpu-manager"}, {"meta.helm.sh/release-name": release}
     metadata = {"namespace": "vgpu-manager", "name": name, "labels": labels, "annotations": annotations if release else {}}
     return {"metadata": metadata, "spec": {"template": pod}}
@@ -64,7 +64,9 @@ def reasons(terminal: Terminal, name: str = "notebook") -> Any:
 
 def findings(terminal: Terminal, words: str) -> list[str]:
     return [
-        f"{one['verdict']}: {one['said']}" for one in json_output(terminal, doctor, node="")["findings"] if words in one["said"]
+        f"{finding['verdict']}: {finding['said']}"
+        for finding in json_output(terminal, doctor, node="")["findings"]
+        if words in finding["said"]
     ]
 
 
@@ -270,7 +272,7 @@ def test_claim_is_in_use_if_one_of_its_pods_uses_it(terminal: Terminal, pod: Obj
 def test_doctor_after_an_uninstall_names_the_claims_that_need_the_driver(terminal: Terminal) -> None:
     uninstall(terminal)
 
-    assert [one for one in findings(terminal, "") if one.startswith("wrong")] == [
+    assert [finding for finding in findings(terminal, "") if finding.startswith("wrong")] == [
         "wrong: these claims hold a GPU, but dra-plugin does not run on their nodes: default/small (pod notebook)",
         "wrong: neither dra-plugin nor device-plugin is installed, so no GPU is served",
     ]

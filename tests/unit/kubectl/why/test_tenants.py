@@ -135,7 +135,7 @@ def test_hidden_taint_is_inferred_from_the_namespace(
 
 def as_operator(tenant: Tenant, *taints: list[Object], **spec: Any) -> Any:
     """The reasons for a pod of 25Gi. Each node has these taints, and the first has only 20 GiB."""
-    nodes = [{"metadata": {"name": f"node-{at}"}, "spec": {"taints": some}} for at, some in enumerate(taints)]
+    nodes = [{"metadata": {"name": f"node-{at}"}, "spec": {"taints": node_taints}} for at, node_taints in enumerate(taints)]
     slices = [slice_of(f"node-{at}", share_device(0, gib=80 if at else 20)) for at in range(len(taints))]
     tenant.terminal.hidden = []
     tenant.objects |= {"nodes": nodes, "resourceslices": slices, "deviceclasses": list(CLASSES)}

@@ -109,7 +109,7 @@ def test_tenant_is_told_to_recreate_the_pod_before_asking_for_the_webhook(tenant
     assert tenant.why("web")[0] == Mentions("is older than the webhook, or that is not installed", DELETE, "an administrator")
 
 
-def test_doctor_reports_pods_with_different_causes_apart(cluster):
+def test_doctor_reports_pods_with_different_causes_separately(cluster):
     for name, created in (("web-1", BEFORE), ("web-2", AFTER), ("web-3", BEFORE)):
         add_pod(cluster, name=name, created=created)
 

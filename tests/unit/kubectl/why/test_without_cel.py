@@ -45,7 +45,9 @@ def test_own_selectors_work_and_others_name_the_library() -> None:
 
 def test_every_shipped_class_has_a_selector_that_needs_no_library() -> None:
     texts = [text for path in _ROOT.glob("deploy/kustomize/**/*.yaml") if "\nkind: DeviceClass" in (text := path.read_text())]
-    found = {one for text in texts for document in yaml.safe_load_all(text) for one in selectors_of(document.get("spec", {}))}
+    found = {
+        selector for text in texts for document in yaml.safe_load_all(text) for selector in selectors_of(document.get("spec", {}))
+    }
 
-    assert found >= {class_selector(one) for one in ("vgpu", "gpu", "mig", "hotplug")}
-    assert [one for one in found if _own_selector(one) is None] == []
+    assert found >= {class_selector(kind) for kind in ("vgpu", "gpu", "mig", "hotplug")}
+    assert [selector for selector in found if _own_selector(selector) is None] == []
