@@ -21,7 +21,11 @@ WORKLOADS = {
 
 
 def _workloads(objects: Object) -> dict[str, Object]:
-    return {one["metadata"]["name"]: one["spec"] for one in objects.values() if one["kind"] in ("DaemonSet", "Deployment")}
+    return {
+        manifest["metadata"]["name"]: manifest["spec"]
+        for manifest in objects.values()
+        if manifest["kind"] in ("DaemonSet", "Deployment")
+    }
 
 
 def _of_pods(objects: Object, field: str) -> Object:
@@ -143,7 +147,9 @@ def test_every_object_and_pod_has_the_standard_and_common_labels_but_no_selector
         "team": "1",
     }
     labelled = objects | {name: spec["template"] for name, spec in _workloads(objects).items()}
-    assert [key for key, one in labelled.items() if not one["metadata"].get("labels", {}).items() >= expected.items()] == []
+    assert [
+        key for key, manifest in labelled.items() if not manifest["metadata"].get("labels", {}).items() >= expected.items()
+    ] == []
     selectors = {label for spec in _workloads(objects).values() for label in spec["selector"]["matchLabels"]}
     assert selectors == {"app.kubernetes.io/name", "app.kubernetes.io/component"}
 
@@ -208,7 +214,7 @@ def test_gke_is_also_recognized_by_its_api() -> None:
 def test_exactly_the_pods_with_host_paths_have_the_selinux_type_for_them() -> None:
     objects = template(enabled("device-plugin", "mps", "simulated-gpus")) | template({})
     with_host_paths = {
-        name for name, volumes in _of_pods(objects, "volumes").items() if any("hostPath" in one for one in volumes)
+        name for name, volumes in _of_pods(objects, "volumes").items() if any("hostPath" in volume for volume in volumes)
     }
 
     options = {name: (context or {}).get("seLinuxOptions") for name, context in _of_pods(objects, "securityContext").items()}
@@ -226,7 +232,9 @@ def test_mps_can_set_the_compute_mode_of_simulated_gpus() -> None:
 def test_every_pod_is_labelled_as_part_of_the_product() -> None:
     objects = template(enabled("simulated-gpus", "mps", "gpu-setup", "device-plugin")) | template({})
 
-    pods = {key: one["spec"]["template"] for key, one in objects.items() if one["kind"] in ("DaemonSet", "Deployment")}
+    pods = {
+        key: manifest["spec"]["template"] for key, manifest in objects.items() if manifest["kind"] in ("DaemonSet", "Deployment")
+    }
     assert len(pods) == 8
     assert [
         key for key, pod in pods.items() if pod["metadata"]["labels"].get("app.kubernetes.io/part-of") != "vgpu-manager"
