@@ -5,6 +5,7 @@ No kubelet runs. A thread stands in for it: it removes a terminating pod at the 
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
@@ -14,8 +15,8 @@ import uuid
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict
 from http.client import HTTPException
-from itertools import count
 from pathlib import Path
+from typing import Any
 from urllib.parse import urlsplit
 
 import yaml
@@ -24,7 +25,7 @@ from vgpu_kube import fields
 from vgpu_kube.scheduling import holds
 from vgpu_placement.control_plane import control_plane, free_port
 from vgpu_simulator.cluster import config
-from vgpu_simulator.cluster.api import Api, ApiError
+from vgpu_simulator.cluster.api import Api, ApiError, Object
 from vgpu_simulator.cluster.certificates import Identity
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE, Programs, find_programs
 from vgpu_simulator.polling import wait_until
@@ -41,11 +42,12 @@ _USER = "system:serviceaccount:vgpu-manager:vgpu-controller"
 
 
 class Rig:
-    """`pods` has the last state of each pod that has ever existed, by UID. `removed` has the UIDs of those that are gone."""
+    """The control plane and the controller. `pods` has the last state of every pod by UID, and `removed` the deleted UIDs."""
 
-    def __init__(self, plane, stack):
+    def __init__(self, plane, stack) -> None:
         self.plane, self.api, self.pods, self.removed, self.bound_s = plane, plane.api, {}, set(), {}
-        self.log, self.process, self.http = plane.root / "controller.log", None, f"127.0.0.1:{free_port()}"
+        self.process: Any = None
+        self.log, self.http = plane.root / "controller.log", f"127.0.0.1:{free_port()}"
         self._priorities = set()
         certificates = plane.certificates
         certificates.make((Identity(name="controller", user=_USER),))
@@ -70,7 +72,7 @@ class Rig:
             if document["kind"] != "Deployment":
                 self.create(document)
 
-    def install_preemption(self):
+    def install_preemption(self) -> None:
         self.install("namespace/namespace.yaml", "base/deviceclasses.yaml", *_MANIFESTS)
         self.api.patch(f"{DRA}/deviceclasses/gpu-manager", {"spec": {"extendedResourceName": PLAIN}})
 
@@ -89,7 +91,7 @@ class Rig:
         with self.log.open("ab") as output:
             return subprocess.Popen([sys.executable, *python_arguments], env=os.environ | variables, stdout=output, stderr=output)
 
-    def start(self, *python_arguments):
+    def start(self, *python_arguments) -> None:
         """Starts the controller, and returns when it has listed the cluster."""
         starts = self.logged("preemption is active")
         self.process = self.launch(*(python_arguments or ("-m", "vgpu_controller")))
@@ -100,7 +102,7 @@ class Rig:
             self.process.kill()
             self.process.wait()
 
-    def logged(self, text):
+    def logged(self, text) -> int:
         return self.log.read_text().count(text) if self.log.exists() else 0
 
     def priority_class(self, value):
@@ -133,16 +135,16 @@ class Rig:
 class Site:
     """A namespace with nodes of its own, which have 16 CPUs and H100s with 79 GiB. Pods are known by their label `app`."""
 
-    def __init__(self, rig, *nodes, gpus=1):
+    def __init__(self, rig, *nodes, gpus=1) -> None:
         self.rig, self.api, self.name = rig, rig.api, f"site-{uuid.uuid4().hex[:8]}"
-        self.path, self._created, self._numbers = f"/api/v1/namespaces/{self.name}", [], count()
+        self.path, self._created, self._templates = f"/api/v1/namespaces/{self.name}", [], {}
         self.claims = f"{DRA}/namespaces/{self.name}/resourceclaims"
         self.api.create("/api/v1/namespaces", {"metadata": {"name": self.name}})
         with suppress(ApiError):
             self.api.create(f"{self.path}/serviceaccounts", {"metadata": {"name": "default"}})
         self.nodes = [self.add_node(node, gpus=gpus) for node in nodes]
 
-    def add_node(self, short, *, gpus=1, **capacity):
+    def add_node(self, short, *, gpus=1, **capacity) -> str:
         name = f"{self.name}-{short}"
         metadata = {"name": name, "labels": {"site": self.name, "short": short, "kubernetes.io/hostname": name}}
         node = self.api.create(
@@ -161,10 +163,7 @@ class Site:
         """Returns a pod. `wanted` is a device request, PLAIN, other limits of its container, or None."""
         resources = {"requests": {"cpu": str(cpu)}}
         if wanted and "deviceClassName" in wanted:
-            name = f"template-{next(self._numbers)}"
-            template = {"metadata": {"name": name}, "spec": {"spec": claim_for(wanted)["spec"]}}
-            self.api.create(f"{DRA}/namespaces/{self.name}/resourceclaimtemplates", template)
-            spec["resourceClaims"] = [{"name": "gpu", "resourceClaimTemplateName": name}]
+            spec.setdefault("resourceClaims", [{"name": "gpu", "resourceClaimTemplateName": self._template(wanted)}])
             resources["claims"] = [{"name": "gpu"}]
         elif wanted:
             resources["limits"] = {PLAIN: "1"} if wanted == PLAIN else wanted
@@ -176,16 +175,38 @@ class Site:
         spec.setdefault("priorityClassName", self.rig.priority_class(priority))
         return {"metadata": {"labels": {"app": app}}, "spec": spec}
 
+    def _template(self, wanted):
+        if (key := json.dumps(wanted)) not in self._templates:
+            name = self._templates[key] = f"template-{len(self._templates)}"
+            template = {"metadata": {"name": name}, "spec": {"spec": claim_for(wanted)["spec"]}}
+            self.api.create(f"{DRA}/namespaces/{self.name}/resourceclaimtemplates", template)
+        return self._templates[key]
+
+    def place(self, app, wanted, *, on, gpu, **options):
+        """Creates a bound pod with its allocated claim, as the scheduler would. That takes a third of the writes."""
+        node, entries = f"{self.name}-{on}", [{"name": "gpu", "resourceClaimName": app}]
+        uid = self.api.get(self.submit(app, wanted, nodeName=node, resourceClaims=entries, **options))["metadata"]["uid"]
+        metadata = {"name": app, "finalizers": ["resource.kubernetes.io/delete-protection"]}
+        self.api.create(self.claims, {"metadata": metadata, "spec": claim_for(wanted)["spec"]})
+        result = {"request": "r0", "driver": "manager.nvidia.com", "pool": node, "device": f"gpu-{gpu}"}
+        if "capacity" in wanted:
+            result |= {"device": f"vgpu-{gpu}", "shareID": str(uuid.uuid4()), "consumedCapacity": wanted["capacity"]["requests"]}
+        status = {
+            "allocation": {"devices": {"results": [result]}},
+            "reservedFor": [{"resource": "pods", "name": app, "uid": uid}],
+        }
+        self.api.patch(f"{self.claims}/{app}/status", {"status": status})
+
     def replicate(self, app, wanted, **options):
         """Creates a ReplicaSet with one pod, so that a replacement competes for the freed room."""
         spec = {"replicas": 1, "selector": {"matchLabels": {"app": app}}, "template": self.pod(app, wanted, **options)}
         self.api.create(f"/apis/apps/v1/namespaces/{self.name}/replicasets", {"metadata": {"name": app}, "spec": spec})
 
-    def run(self, app, wanted, **options):
+    def run(self, app, wanted, **options) -> str:
         self.replicate(app, wanted, **options)
         return self.wait_bound(app)
 
-    def submit(self, app, wanted, *, priority=100, **options):
+    def submit(self, app, wanted, *, priority=100, **options) -> str:
         """Creates a bare pod, and returns its path."""
         pod = self.pod(app, wanted, priority=priority, **options)
         pod["metadata"] |= {"name": app, "namespace": self.name}
@@ -199,24 +220,24 @@ class Site:
 
         return wait_for(create, f"{app} is created")
 
-    def pods(self, app=None):
+    def pods(self, app=None) -> list[Object]:
         """Returns all pods that the namespace has ever had."""
         found = (pod for pod in list(self.rig.pods.values()) if pod["metadata"]["namespace"] == self.name)
         return [pod for pod in found if app in (None, fields.labels(pod).get("app"))]
 
-    def node_of(self, app):
+    def node_of(self, app) -> str:
         """Returns the short name of the node of the app's live pod, or ""."""
         live = (pod for pod in self.pods(app) if "deletionTimestamp" not in pod["metadata"])
         return next((pod["spec"]["nodeName"].rpartition("-")[2] for pod in live if "nodeName" in pod["spec"]), "")
 
-    def wait_bound(self, app):
+    def wait_bound(self, app) -> str:
         return wait_for(lambda: self.node_of(app), f"{self.name}/{app} is bound")
 
     def victims(self):
         """Returns the apps of the pods that were preempted, by us or by kube-scheduler."""
         return sorted(fields.labels(pod)["app"] for pod in self.pods() if self._disruption(pod))
 
-    def events(self, reason, app=""):
+    def events(self, reason, app="") -> list[str]:
         listed = self.api.get(f"{self.path}/events?fieldSelector=reason={reason}")["items"]
         return [event["message"] for event in listed if event["involvedObject"]["name"].startswith(app)]
 
@@ -233,6 +254,11 @@ class Site:
     def wait_released(self):
         wait_until(lambda: not self.holds(), "no node is held", timeout_s=TIMEOUT_S)
 
+    def delete_waiting_pods(self):
+        """The scheduler would retry them whenever another site releases a claim."""
+        self.api.delete(f"/apis/apps/v1/namespaces/{self.name}/replicasets")
+        self.api.delete(f"{self.path}/pods?fieldSelector=spec.nodeName=")
+
     def close(self):
         self.api.delete(f"/apis/apps/v1/namespaces/{self.name}/replicasets")
         self.api.delete(f"{self.path}/pods", grace_s=0)
@@ -244,7 +270,7 @@ class Site:
         return any(condition["type"] == "DisruptionTarget" for condition in fields.sequence(pod, "status", "conditions"))
 
 
-def wait_for(read, what, *, timeout_s=TIMEOUT_S):
+def wait_for(read, what, *, timeout_s=TIMEOUT_S) -> Any:
     """Returns the first true value of `read`."""
     values = []
     wait_until(lambda: values.append(read()) or values[-1], what, timeout_s=timeout_s)

@@ -4,30 +4,30 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from contextlib import closing
 from dataclasses import dataclass
-from itertools import combinations, groupby
+from itertools import combinations
 
 from vgpu_kube.scheduling import holds
-from vgpu_simulator.polling import wait_until
-from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, request, share
+from vgpu_testkit.kubectl.scheduling import request, share
 from vgpu_testkit.preemption.rig import PLAIN, TIMEOUT_S, Site
 
 PRIORITY = 100
-_GIB, _MAX_SHARES = 79, 6
+_GIB = 79
 
 
 @dataclass(frozen=True)
 class Size:
-    """`kind` is share, whole or plain. The last two take all of a GPU."""
+    """A request for one GPU. `kind` is share, whole or plain. The last two take all of a GPU."""
 
     kind: str
     gib: int = _GIB
     cores: int = 100
 
-    def wanted(self, *selectors, **fields):
+    def wanted(self, **fields):
         if self.kind == "share":
-            return share(self.gib, self.cores, *selectors, **fields)
-        return request("gpu-manager", *selectors, **fields) if self.kind == "whole" else {PLAIN: str(fields.get("count", 1))}
+            return share(self.gib, self.cores, **fields)
+        return request("gpu-manager", **fields) if self.kind == "whole" else {PLAIN: str(fields.get("count", 1))}
 
 
 @dataclass(frozen=True)
@@ -39,6 +39,9 @@ class Holder:
     priority: int
     is_protected: bool
     grace_s: int
+
+    def options(self):
+        return {"priority": self.priority, "on": self.node, "grace_s": self.grace_s, "cpu": 0}
 
 
 class Scenario:
@@ -56,7 +59,7 @@ class Scenario:
     def _fill(self, node, gpu):
         choice = self._random.choice
         sizes = [Size(kind)] if (kind := choice(("share",) * 4 + ("whole", "plain"))) != "share" else []
-        for _ in range(_MAX_SHARES if kind == "share" else 0):
+        for _ in range(6 if kind == "share" else 0):
             size = Size(kind, choice((10, 20, 30, 40)), choice((10, 20, 30)))
             if sum(other.gib for other in sizes) + size.gib <= _GIB and sum(other.cores for other in sizes) + size.cores <= 100:
                 sizes.append(size)
@@ -82,29 +85,22 @@ class Scenario:
             costs += [_cost(subset) for subset in subsets if self.fits(node, subset)]
         return min(costs, default=None)
 
-    def wave(self, number):
-        """Returns one holder of each GPU. A plain pod cannot select its GPU, so it comes after the first wave.
+    def place(self, site):
+        """Creates the holders that have a claim, on their GPUs."""
+        for holder in (holder for holder in self.holders if holder.size.kind != "plain"):
+            site.place(holder.app, holder.size.wanted(), gpu=holder.gpu, **holder.options())
 
-        The scheduler can count a share twice while it stores the allocation, and does not retry a pod that this has kept out.
-        """
-        by_gpu = (list(holders) for _, holders in groupby(self.holders, lambda holder: (holder.node, holder.gpu)))
-        return [
-            holder
-            for holders in by_gpu
-            for place, holder in enumerate(holders)
-            if place + (holder.size.kind == "plain") == number
-        ]
-
-    def fill(self, site, wave):
-        for holder in self.wave(wave):
-            wanted = holder.size.wanted(f"{ATTRIBUTES}.minor == {holder.gpu}")
-            site.replicate(holder.app, wanted, priority=holder.priority, on=holder.node, grace_s=holder.grace_s, cpu=0)
+    def replicate(self, site):
+        """Creates the plain pods, and a ReplicaSet that adopts each other pod that may be preempted."""
+        for holder in self.holders:
+            if holder.size.kind == "plain" or holder.priority < PRIORITY:
+                site.replicate(holder.app, holder.size.wanted(), **holder.options())
             if holder.is_protected:
                 budget = {"metadata": {"name": holder.app, "namespace": site.name}, "spec": {"minAvailable": 1}}
                 budget["spec"]["selector"] = {"matchLabels": {"app": holder.app}}
                 site.create({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", **budget})
 
-    def judge(self, site):
+    def evaluate(self, site):
         """Counts the outcome, once the pod is bound or has been told that it preempts none."""
         minimum = self.minimum()
         if minimum is None:
@@ -129,17 +125,24 @@ def run_scenarios(rig, seeds):
     """Runs the scenarios at the same time, each on its own nodes. Returns the outcome of each seed."""
     scenarios = list(map(Scenario, seeds))
     pairs = [(scenario, Site(rig, *scenario.nodes, gpus=scenario.gpus)) for scenario in scenarios]
-    for wave in range(_MAX_SHARES):
-        for scenario, site in pairs:
-            scenario.fill(site, wave)
-        for scenario, site in pairs:
-            apps = [holder.app for holder in scenario.wave(wave)]
-            wait_until(lambda site=site, apps=apps: all(map(site.node_of, apps)), "the nodes are full", timeout_s=TIMEOUT_S)
+    for scenario, site in pairs:
+        scenario.place(site)
+    with closing(Site(rig, "a")) as probe:
+        # Afterwards, the scheduler has seen all earlier claims, and the ReplicaSet controller all earlier pods.
+        probe.run("probe", share(1, 1))
+        path = f"/apis/apps/v1/namespaces/{probe.name}/replicasets/probe"
+        rig.api.wait_for(path, lambda found: found["status"]["replicas"], timeout_s=TIMEOUT_S)
+    for scenario, site in pairs:
+        scenario.replicate(site)
+    for scenario, site in pairs:
+        for holder in scenario.holders:
+            site.wait_bound(holder.app)
+        assert len(site.pods()) == len(scenario.holders)
     for scenario, site in pairs:
         site.submit("new", scenario.size.wanted(count=scenario.count), priority=PRIORITY)
-    outcomes = {scenario.seed: scenario.judge(site) for scenario, site in pairs}
+    outcomes = {scenario.seed: scenario.evaluate(site) for scenario, site in pairs}
     for _, site in pairs:
-        site.close()
+        site.delete_waiting_pods()
     return outcomes
 
 
