@@ -70,6 +70,18 @@ def test_hold_ends_if_the_pod_does_not_take_its_room_whatever_else_terminates(wo
     assert world.advance(2)[:1] == ["release a"]
 
 
+def test_hold_survives_a_moment_in_which_the_room_seems_taken(world):
+    world.remove("old")
+    world.advance(10)
+    world.run("stale", "a", 70)
+    assert world.advance() == []
+
+    world.remove("stale")
+
+    assert world.advance(10) == []
+    assert list(world.inventory.holds) == ["a"]
+
+
 def test_hold_ends_if_its_victim_is_stuck(world):
     assert world.advance(48) == []
     assert world.advance(5) == ["release a", "new: no node that it can use would have room without its pods of lower priority"]

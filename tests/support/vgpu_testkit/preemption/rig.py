@@ -105,12 +105,12 @@ class Rig:
     def logged(self, text) -> int:
         return self.log.read_text().count(text) if self.log.exists() else 0
 
-    def priority_class(self, value):
-        if value not in self._priorities:
-            document = {"metadata": {"name": f"priority-{value}"}, "value": value}
+    def priority_class(self, value, policy):
+        if (name := f"{policy.lower()}-{value}") not in self._priorities:
+            document = {"metadata": {"name": name}, "value": value, "preemptionPolicy": policy}
             self.api.create("/apis/scheduling.k8s.io/v1/priorityclasses", document)
-            self._priorities.add(value)
-        return f"priority-{value}"
+            self._priorities.add(name)
+        return name
 
     def _follow_pods(self, version):
         with suppress(OSError, HTTPException, ValueError):  # the control plane has stopped
@@ -172,7 +172,9 @@ class Site:
             "terminationGracePeriodSeconds": grace_s,
         }
         spec.setdefault("nodeSelector", {"site": self.name} | ({"short": on} if on else {}))
-        spec.setdefault("priorityClassName", self.rig.priority_class(priority))
+        spec.setdefault(
+            "priorityClassName", self.rig.priority_class(priority, spec.get("preemptionPolicy", "PreemptLowerPriority"))
+        )
         return {"metadata": {"labels": {"app": app}}, "spec": spec}
 
     def _template(self, wanted):

@@ -41,7 +41,8 @@ class Holder:
     grace_s: int
 
     def options(self):
-        return {"priority": self.priority, "on": self.node, "grace_s": self.grace_s, "cpu": 0}
+        """Returns the options of its pod. Without `Never`, a victim's replacement would preempt pods in turn."""
+        return {"priority": self.priority, "preemptionPolicy": "Never", "on": self.node, "grace_s": self.grace_s, "cpu": 0}
 
 
 class Scenario:

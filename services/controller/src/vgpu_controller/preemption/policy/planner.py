@@ -77,6 +77,7 @@ class _Attempt:
     joined_s: float
     progress_s: float
     occupied_s: float = 0.0  # when its GPUs were last seen in use
+    lost_s: float = math.inf  # since when it has had no room
     has_deleted: bool = False
     is_over: bool = False
 
@@ -229,15 +230,16 @@ class Planner:
 
     def _continue(self, pod: Pod, node: str, attempt: _Attempt, situation: Situation) -> Iterator[Step]:
         """Plans for a pod in a hold. Its attempt is over when it has made no progress for too long."""
-        now_s, patience_s = situation.now_s, _BIND_S
+        now_s, is_lost = situation.now_s, False
         demand = self._demand_of(pod) if pod.node in ("", node) else None
         plan = demand and choice.plan_on(demand, self._inventory.nodes[node], situation)
         if plan and not (plan.victims and attempt.has_deleted):
             situation.plans.append(plan)
             yield from _advance(plan, attempt, now_s)
-        elif not self._inventory.has_allocation(pod) and not self._has_tainted_gpus(node):
-            patience_s = _LOST_S
-        attempt.is_over = now_s > attempt.progress_s + patience_s
+        else:
+            is_lost = not self._inventory.has_allocation(pod) and not self._has_tainted_gpus(node)
+        attempt.lost_s = min(attempt.lost_s, now_s) if is_lost else math.inf
+        attempt.is_over = now_s > min(attempt.progress_s + _BIND_S, attempt.lost_s + _LOST_S)
 
     def _has_tainted_gpus(self, node: str) -> bool:
         """Returns whether a GPU may come back, such as one whose process has outlived its pod."""
