@@ -39,7 +39,7 @@ def _verdict(function: str, percent: int, **changes: Any) -> tuple[str, str]:
     result = LaunchResult(
         function=function, kernel_ns=1_000_000, before_ns=1_010_000, limited_ns=101_000_000 // percent, after_ns=1_010_000
     )
-    check = next(one for one in validate_compute(encode_trial(replace(result, **changes))) if one.name == _NAMES[function])
+    check = next(check for check in validate_compute(encode_trial(replace(result, **changes))) if check.name == _NAMES[function])
     return check.result, check.message
 
 
@@ -58,7 +58,7 @@ def _verdict(function: str, percent: int, **changes: Any) -> tuple[str, str]:
         ("cuGraphLaunch", 100, "warn", "vLLM"),
     ],
 )
-def test_a_launch_rate_is_judged_against_the_control(function: str, percent: int, result: str, fact: str) -> None:
+def test_launch_rate_is_compared_with_the_control(function: str, percent: int, result: str, fact: str) -> None:
     found, message = _verdict(function, percent)
 
     assert (found, fact in message) == (result, True)
@@ -74,7 +74,7 @@ def test_any_rate_is_inconclusive_on_a_busy_gpu(control: str, percent: int) -> N
 
 
 def test_compute_fails_without_results() -> None:
-    assert [one.result for one in validate_compute("")] == ["fail"] * 4
+    assert [check.result for check in validate_compute("")] == ["fail"] * 4
 
 
 def test_a_trial_that_dies_is_explained_by_its_own_output() -> None:
@@ -82,7 +82,7 @@ def test_a_trial_that_dies_is_explained_by_its_own_output() -> None:
 
     checks = list(validate_compute(f"one\n{first}{second}three\n{third}later\n"))
 
-    assert [one.message for one in checks[:3]] == ["exited; last output: one", "exited", "exited; last output: three"]
+    assert [check.message for check in checks[:3]] == ["exited; last output: one", "exited", "exited; last output: three"]
 
 
 def test_overhead_is_reported_whatever_its_size() -> None:
@@ -114,7 +114,7 @@ def test_overhead_is_reported_whatever_its_size() -> None:
 def test_a_wrong_device_fails_only_its_own_check(changes: dict[str, Any], name: str, fact: str) -> None:
     checks = validate_device(encode_trial(replace(_INSTANCE, **changes)), "mig", device=_MIG, node=None)
 
-    assert [(one.name, fact in one.message) for one in checks if one.result != "pass"] == [(name, True)]
+    assert [(check.name, fact in check.message) for check in checks if check.result != "pass"] == [(name, True)]
 
 
 @pytest.mark.parametrize(
