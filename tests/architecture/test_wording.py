@@ -1,4 +1,4 @@
-"""The product's docstrings, comments and loop variables follow STYLE.md."""
+"""Docstrings, comments, loop variables and test names follow STYLE.md, in the product and in its tests."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from pathlib import Path
 from vgpu_state.renamed.table import RENAMES
 
 ROOT = Path(__file__).parents[2]
+PRODUCT = ("services/*/src", "shared/*/src", "tools/*/src")
 
 # The words of STYLE.md's table that have no standard meaning in this code. "Connection refused" is the kernel's term.
 REJECTED = re.compile(
@@ -20,10 +21,17 @@ REJECTED = re.compile(
 )
 _CODE = re.compile(r"`[^`]*`|\"[^\"\n]*\"|\S*[/_]\S*")  # names, quoted text and paths keep their spelling
 _COMMENT = re.compile(r"(?:^|  )# (.*)")
+_TEST = re.compile(r" *(?:async )?def test_(\w+)")
 # A name in backticks, an entry of `Raises:`, or a word that is spelled like a name.
 _NAME = re.compile(r"(?<=`)\w+(?=`)|(?<=\n {8})\w+(?=:)|(?<=\n {12})\w+(?=:)|\b\w*(?:_|[a-z][A-Z])\w*")
 # A function, a class, a variable, or an annotated parameter or field.
 _DEFINITION = re.compile(r"(?m)(?:def |class |^ *+(?=\w++(?::.*)? = )|[ (](?=[a-z_]++: ))(\w+)")
+
+
+def read_sources(*folders: str) -> dict[Path, str]:
+    """Returns the Python files in the folders that match these patterns, by relative path. Omits generated files."""
+    paths = (path for folder in folders for path in ROOT.glob(f"{folder}/**/*.py") if "_gen" not in path.parts)
+    return {path.relative_to(ROOT): path.read_text() for path in paths}
 
 
 def former_names(sources: Collection[str]) -> set[str]:
@@ -34,7 +42,9 @@ def former_names(sources: Collection[str]) -> set[str]:
 
 def findings(source: str, former: Collection[str] = ()) -> Iterator[tuple[int, str]]:
     """Yields the line and the text of each violation."""
-    texts = [(number, match[1]) for number, line in enumerate(source.splitlines(), 1) if (match := _COMMENT.search(line))]
+    lines = list(enumerate(source.splitlines(), 1))
+    texts = [(number, match[1]) for number, line in lines if (match := _COMMENT.search(line))]
+    texts += [(number, match[1].replace("_", " ")) for number, line in lines if (match := _TEST.match(line))]
     for node in ast.walk(ast.parse(source)):
         match node:
             case ast.Expr(value=ast.Constant(value=str(docstring))):
@@ -51,17 +61,40 @@ def findings(source: str, former: Collection[str] = ()) -> Iterator[tuple[int, s
 
 
 def test_the_product_uses_standard_terms() -> None:
-    paths = [
-        path for top in ("services", "shared", "tools") for path in ROOT.glob(f"{top}/*/src/**/*.py") if "_gen" not in path.parts
-    ]
-
-    sources = {path.relative_to(ROOT): path.read_text() for path in paths}
+    sources = read_sources(*PRODUCT)
     former = former_names(sources.values())
 
     violations = [f"{path}:{line}: {text}" for path, source in sources.items() for line, text in findings(source, former)]
 
-    assert ROOT / "services/dra-plugin/src/vgpu_dra/app.py" in paths
+    assert Path("services/dra-plugin/src/vgpu_dra/app.py") in sources
     assert violations == []
+
+
+def test_the_tests_use_standard_terms() -> None:
+    sources = read_sources("tests")
+    del sources[Path(__file__).relative_to(ROOT)]  # Its examples break the rules on purpose.
+    former = former_names(read_sources(*PRODUCT, "simulator/src", "tests/support").values())
+
+    violations = [
+        f"{path}:{line}: {text}"
+        for path, source in sources.items()
+        # The compatibility tests are about the former names.
+        for line, text in findings(source, () if path.is_relative_to("tests/compatibility") else former)
+    ]
+
+    assert Path("tests/support/vgpu_testkit/messages.py") in sources
+    assert violations == []
+
+
+def test_rejected_word_is_found_in_the_name_of_a_test_only() -> None:
+    source = """def judge_claim(): ...
+def test_ill_gpu_is_refused(): ...
+class TestClient:
+    async def test_server_is_away(self): ...
+    def test_connection_refused_will_be_retried(self): ...
+"""
+
+    assert list(findings(source)) == [(2, "ill"), (2, "refused"), (4, "is away")]
 
 
 def test_former_name_is_found_unless_it_is_an_ordinary_word_or_still_defined() -> None:
