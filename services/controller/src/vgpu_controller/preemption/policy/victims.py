@@ -108,7 +108,7 @@ class NodeSearch:
     def plan_victims(self) -> Plan | None:
         """Returns the cheapest plan that it finds, or None if there is none."""
         holders = _NONE.union(*self._gpu_holders.values())
-        if not (self._has_resources(self.lower) and self._has_room(holders, self._devices)):
+        if not (holders and self._has_resources(self.lower) and self._has_room(holders, self._devices)):
             return None
         ways = {way for gpus in self._gpu_sets() for way in self._ways(gpus)} or set(self._ways(list(self._gpu_holders)))
         # Of equal costs, the youngest pods lose the least work.
@@ -141,8 +141,9 @@ class NodeSearch:
         """The pods that can be preempted on each GPU that a request selects, by its UUID."""
         requests = [request for claim in self._demand.claims for alternatives in claim for request in alternatives]
         gpus = {_gpu(device) for device in self._devices if any(request.consumption(device) is not None for request in requests)}
+        if not (found := dict.fromkeys(sorted(gpus - {None}, key=str), _NONE)):
+            return found
         gpu_of = {device.id: _gpu(device) for device in self._devices}
-        found = dict.fromkeys(sorted(gpus - {None}, key=str), _NONE)
         for holders, use in self._held:
             if gpu_of.get(use.device) in found and holders - self.leaving <= self.lower:
                 found[gpu_of[use.device]] |= holders - self.leaving
