@@ -87,7 +87,7 @@ def test_both_sides_are_told_and_the_victim_is_counted(rig, new_site):
     assert victim["metadata"]["deletionGracePeriodSeconds"] == LONG_S
     conditions = {condition["type"]: condition.get("message") for condition in victim["status"]["conditions"]}
     assert conditions == {"PodScheduled": None, "DisruptionTarget": told}
-    assert counted() == before + 1
+    wait_until(lambda: counted() == before + 1, "the victim is counted")  # the page is cached for a second
 
 
 def test_burst_of_pods_shares_a_hold(new_site):
