@@ -13,7 +13,7 @@ import pytest
 from vgpu_daemon import sockets
 from vgpu_simulator.kubelet.values import Accepted
 from vgpu_simulator.node.manifests import Manifest, whole
-from vgpu_simulator.polling import PATIENCE_S
+from vgpu_simulator.polling import PATIENCE_S, until
 from vgpu_testkit.dra.bench import DRIVER, Container, DraBench, half_a_gpu
 from vgpu_testkit.faults import trees
 from vgpu_testkit.zygote import timers
@@ -23,6 +23,7 @@ CLAIM = half_a_gpu()
 CONTAINER = Container()
 ONE_POD = "11111111-54f1-4c86-9b57-2f1d2b8f4c11"
 ANOTHER_POD = "22222222-54f1-4c86-9b57-2f1d2b8f4c11"
+THIRD_POD = "33333333-54f1-4c86-9b57-2f1d2b8f4c11"
 
 
 def _of_pod(dra: ForkedDaemon, pod_uid: str) -> ForkedDaemon:
@@ -138,6 +139,47 @@ async def test_prepare_that_waits_for_an_unprepare_goes_on_in_the_next_instance(
     finally:
         for dra in (first, second):
             dra.kill()
+
+
+async def test_call_on_an_inherited_socket_finishes_although_a_third_pod_takes_over(bench: DraBench) -> None:
+    """The third instance does not inherit that socket, so kubelet could not repeat the call."""
+    leaving, coming = (
+        Manifest(name=name, uid=f"{number:08d}-8f0a-4f57-9d0e-6a6d1b2c7e10", shares=(whole("gpu", "gpu-5"),))
+        for number, name in enumerate(("leaving", "coming"))
+    )
+    leaving.write(bench.claims)
+    bench.dra.timers |= dict.fromkeys((timers.PREPARE_HOLD, timers.RETIRE_SOCKETS, timers.DRAIN), timers.NEVER_S)
+    bench.dra.timers[timers.HANDOVER_DRAIN] = 0
+    first, second, third = (_of_pod(bench.dra, pod_uid) for pod_uid in (ONE_POD, ANOTHER_POD, THIRD_POD))
+    bench.dra = first
+    await bench.start()
+    await bench.prepare(leaving)
+    kubelet = bench.kubelet
+    assert kubelet is not None
+    second.start()
+    try:
+        await second.stands_by()
+        coming.write(bench.claims)
+        preparing = await bench.begin_prepare(coming)
+        assert await asyncio.to_thread(first.stop) == 0
+        bench.dra = second
+        await kubelet.until(lambda: len(kubelet.connected_endpoints(DRIVER)) == 2)
+        third.start()
+        await third.stands_by()
+
+        stopping = asyncio.create_task(asyncio.to_thread(second.stop))
+        await until(lambda: _is_stopping(second))
+        await bench.unprepare(leaving)
+
+        assert [device.device_name for device in await preparing] == ["gpu-5"]
+        assert await stopping == 0
+    finally:
+        for dra in (first, second, third):
+            dra.kill()
+
+
+async def _is_stopping(dra: ForkedDaemon) -> bool:
+    return any(entry["event"] == "stopping" for entry in dra.entries())
 
 
 async def test_waiting_instance_that_is_stopped_last_leaves_no_socket(bench: DraBench) -> None:

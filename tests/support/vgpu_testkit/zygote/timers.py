@@ -31,6 +31,7 @@ NRI_HOOK = "vgpu_nri.hook_rules:LONGEST_HOOK_S"
 RELAYED_EVENTS_DEADLINE = "vgpu_gpus.setup.file:_LISTENER_TIMEOUT_S"
 MONITOR_SOURCE_DEADLINE = "vgpu_monitor.sources.source:READ_TIMEOUT_S"
 PID_REFRESH = "vgpu_registry.pid_refresher:PERIOD_S"
+HANDOVER_DRAIN = "vgpu_dra.kubelet.sockets:_HANDOVER_DRAIN_S"
 RETIRE_SOCKETS = "vgpu_dra.kubelet.sockets:RETIRE_S"
 OVERRUN_POLL = "vgpu_dra.overruns.watch:POLL_S"
 

@@ -126,11 +126,13 @@ class KubeletSockets:
                     if self._clock() - self.registration.registered_at_s >= RETIRE_S:
                         await self._retire(drain_s)
         finally:
+            _log.info("stopping", has_successor=has_successor())
+            if self.registration.registered_at_s is not None:  # a successor inherits only our own sockets
+                await self._retire(drain_s)
             await self._stop((*self._retiring, service, registration), drain_s, has_successor)
 
     async def _stop(self, served: Sequence[_ServedSocket], drain_s: float, has_successor: Callable[[], bool]) -> None:
         """Drains pairs of a service socket and its registration socket."""
-        _log.info("stopping", has_successor=has_successor())
         if has_successor():
             drain_s = _HANDOVER_DRAIN_S
         else:
@@ -143,9 +145,11 @@ class KubeletSockets:
                 listening.withdraw()
 
     async def _retire(self, drain_s: float) -> None:
+        """Drains the inherited sockets, and only then removes them: kubelet cancels the calls on an endpoint that it loses."""
+        for retiring in self._retiring:
+            await retiring.stop(drain_s)
         for retiring in reversed(self._retiring):
             retiring.withdraw()
-            await retiring.stop(drain_s)
         self._retiring = ()
 
     def _take_over(self) -> tuple[_ServedSocket, _ServedSocket] | None:
