@@ -338,7 +338,7 @@ def test_admission_policy_guards_the_places_and_directories_that_dra_plugin_guar
 
 def test_network_policy_lets_monitoring_reach_every_port_that_has_metrics() -> None:
     pods = [_pod(KUSTOMIZE / path / "daemonset.yaml") for path in ("base", "device-plugin", "components/monitor")]
-    pods.append(_pod(WEBHOOK / "deployment.yaml"))
+    pods += [_pod(WEBHOOK / "deployment.yaml"), _pod(KUSTOMIZE / "base/controller.yaml")]
     rule, for_all = _documents(KUSTOMIZE / "components/network-policy/networkpolicy.yaml")[0]["spec"]["ingress"]
     (endpoint,) = _documents(KUSTOMIZE / "components/prometheus/podmonitor.yaml")[0]["spec"]["podMetricsEndpoints"]
     ports = [port["name"] for pod in pods for container in pod["containers"] for port in container["ports"]]

@@ -176,7 +176,8 @@ def check_cluster(mode: Mode, terminal: Terminal) -> None:
         assert cluster.gpus[0].has_room == bool(mode.device or mode.has_dra)  # device-plugin advertises only GPU 5
         assert POD.encode() in dict(collect(api, ""))["pods.json"]
         if not mode.device.startswith("vgpu-"):
-            with pytest.raises(Rejected, match=mode.resource or ("MIG device" if mode.is_mig else "whole GPU")):
+            kind = "MIG device" if mode.is_mig else "whole GPU"
+            with pytest.raises(Rejected, match=kind if mode.device else mode.resource):
                 find_target(api, POD, None)
 
 
