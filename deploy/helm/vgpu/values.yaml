@@ -178,10 +178,10 @@ librarySet:
   version: ""
 # Your settings of HAMi or vgpu-manager, such as {resourceCountName: nvidia.com/vgpu}. See docs/migrate/legacy-names.md.
 oldNamesSettings: {}
-# See docs/operate/placement.md.
 autoscaling:
   # The memory of the largest GPU that the autoscaler can add, such as 80Gi. See docs/operate/autoscaling.md.
   gpuMemory: ""
+# See docs/operate/placement.md.
 packing:
   # The same as components.packing.
   enabled: null

@@ -32,7 +32,7 @@ def cluster_parser() -> argparse.ArgumentParser:
     """Returns the parser of `kubectl vgpu`."""
     cluster = argparse.ArgumentParser(add_help=False)
     cluster.add_argument("--context", help="same as for kubectl")
-    cluster.add_argument("--kubeconfig", help="same as for kubectl; its other connection flags, such as --as, work too")
+    cluster.add_argument("--kubeconfig", help="same as for kubectl; its other flags for connection and impersonation work too")
     shared = argparse.ArgumentParser(add_help=False, parents=[cluster])
     _add_namespaces(shared)
     parser = argparse.ArgumentParser(prog="kubectl vgpu", description=_DESCRIPTION)
