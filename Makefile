@@ -13,7 +13,7 @@ SYFT := build/syft
 REQUIRE := @sh tests/check_requirements.sh
 
 .DEFAULT_GOAL := help
-.PHONY: help has-compiler has-git venv native demo demo-native test test-faults test-simulator test-privileged test-restricted test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue karpenter test-autoscalers placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
+.PHONY: help has-compiler has-git venv native demo demo-native test test-faults test-simulator test-privileged test-restricted test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
 
 ##@ Try it
 
@@ -189,7 +189,7 @@ test-cluster: $(READY) native image-archives crio  ## the tests on a real cluste
 test-kueue: $(READY) native kueue  ## the Kueue and Ray recipes with the real Kueue and KubeRay on a cluster (root, after `make containerd nvidia cluster`)
 	$(BIN)/python -m pytest -m kueue tests/kueue
 
-test-autoscalers: $(READY) karpenter  ## the manual's NodePool with the real Karpenter on a cluster (root, after `make containerd cluster`)
+test-autoscalers: $(READY) autoscalers  ## the manual's pools with the real Karpenter and Cluster Autoscaler on a cluster (root, after `make containerd cluster`)
 	$(BIN)/python -m pytest -m autoscalers tests/autoscalers
 
 # A guest uses one core, so they run side by side. Each prints its output when it has finished.
@@ -242,8 +242,9 @@ cluster:  ## a Kubernetes release with etcd and CNI plugins into a cache folder,
 kueue:  ## Kueue and KubeRay into a cache folder, from their Go modules (needs Go)
 	bash tests/kueue/build.sh
 
-karpenter:  ## Karpenter with its KWOK provider into a cache folder, from its Go module (needs Go)
+autoscalers:  ## Karpenter and Cluster Autoscaler with their KWOK providers into cache folders, from their Go modules (needs Go)
 	bash tests/autoscalers/build.sh
+	bash tests/autoscalers/build_cluster_autoscaler.sh
 
 vm:  ## a Debian 13 guest with systemd, AppArmor, SELinux, runc and crun into a cache folder (root, Debian 12)
 	bash tests/vm/install.sh

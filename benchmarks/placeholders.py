@@ -10,6 +10,7 @@ import argparse
 import random
 import sys
 import time
+from contextlib import ExitStack
 
 from on_cluster import running_cluster
 
@@ -19,7 +20,7 @@ from vgpu_simulator.polling import wait_until
 from vgpu_testkit.autoscaling import controller
 from vgpu_testkit.autoscaling.workloads import submit
 from vgpu_testkit.cluster.crds import custom_resources
-from vgpu_testkit.cluster.packing import Site, new_site
+from vgpu_testkit.cluster.packing import Site
 from vgpu_testkit.kubectl.scheduling import share
 
 _SIZES_GIB = (4, 8, 20, 40)
@@ -32,8 +33,8 @@ def main() -> None:
     parser.add_argument("--pods", type=int, default=1000, help="the length of the queue")
     parser.add_argument("--seconds", type=float, default=60, help="how long the settled queue is observed")
     chosen = parser.parse_args()
-    with running_cluster("2") as cluster, controller.installed(cluster), new_site(cluster) as site:
-        paths = _fill(site, chosen.pods)
+    with running_cluster("2") as cluster, controller.installed(cluster):
+        paths = _fill(Site(cluster, ExitStack()), chosen.pods)  # the pods go with the cluster
         with (
             custom_resources(cluster, "karpenter.sh", "NodeClaim"),
             controller.running_controller(cluster, "--autoscaled-gpu-memory=80Gi", timers={}) as process,

@@ -1,4 +1,4 @@
-"""A real control plane with our webhook, components/extended-resource, karpenter and autoscaling, and Karpenter's CRDs."""
+"""A real control plane with our webhook, components/extended-resource, karpenter and autoscaling."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import pytest
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE
 from vgpu_simulator.containerd.daemon import find_containerds
-from vgpu_testkit.autoscaling import controller, karpenter
+from vgpu_testkit.autoscaling import controller
 from vgpu_testkit.cluster.packing import DRA
 from vgpu_testkit.cluster.vgpu.webhook import packing_webhook
 from vgpu_testkit.host.tmpfs import mounted_tmpfs
@@ -41,7 +41,6 @@ def cluster() -> Iterator[Cluster]:
         running = Cluster(root, containerd=containerd, release=os.environ.get("K8S") or DEFAULT_RELEASE)
         stack.callback(running.stop)
         running.start()
-        karpenter.install_crds(running)
         stack.enter_context(controller.installed(running))
         running.api.patch(f"{DRA}/deviceclasses/gpu-manager", {"spec": {"extendedResourceName": "nvidia.com/gpu"}})
         stack.enter_context(packing_webhook(running, "--webhook-namespace=kube-public", "--larger-gpus-may-come=true"))

@@ -8,7 +8,8 @@ import pytest
 
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.autoscaling.controller import placeholders, requested_gpus, running_controller
-from vgpu_testkit.autoscaling.karpenter import KARPENTER, NODES, launches, manuals_pool, running_karpenter
+from vgpu_testkit.autoscaling.karpenter import KARPENTER, installed_crds, manuals_pool, running_karpenter
+from vgpu_testkit.autoscaling.nodes import creations, launched_nodes
 from vgpu_testkit.autoscaling.workloads import ON_A100, submit, wait_denial
 from vgpu_testkit.cluster.packing import new_site
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
@@ -19,12 +20,18 @@ _SHARE, _PLAIN = {"manager.nvidia.com/memory": "24Gi"}, {"nvidia.com/gpu": "1"}
 _SIZE = "--autoscaled-gpu-memory=80Gi"
 
 
+@pytest.fixture(scope="module", autouse=True)
+def crds(cluster):
+    with installed_crds(cluster):
+        yield
+
+
 @pytest.fixture
 def site(cluster):
-    """A namespace and an empty NodePool. `site.launches()` counts the NodeClaims since then."""
+    """A namespace. `site.launches()` counts the NodeClaims since then."""
     with new_site(cluster) as found:
-        earlier = launches(cluster)
-        found.launches = lambda: launches(cluster) - earlier
+        earlier = creations(cluster, "nodeclaims")
+        found.launches = lambda: creations(cluster, "nodeclaims") - earlier
         yield found
 
 
@@ -55,7 +62,7 @@ def _initialized(site):
 
 def _wait_empty(site):
     def is_empty():
-        return not (site.api.get(NODES)["items"] or site.api.get(_CLAIMS)["items"] or placeholders(site.cluster))
+        return not (launched_nodes(site.cluster) or site.api.get(_CLAIMS)["items"] or placeholders(site.cluster))
 
     wait_until(is_empty, "no node and no placeholder remains", timeout_s=_TIMEOUT_S)
 

@@ -1,0 +1,94 @@
+"""The manual's pool with the real Cluster Autoscaler and scheduler. A node has two GPUs of 79.6 GiB.
+
+The last two tests show what the manual, the preflight and `doctor` warn about. If one fails, a release may have fixed it.
+"""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from vgpu_simulator.polling import wait_until
+from vgpu_testkit.autoscaling.cluster_autoscaler import GPU_LABEL, manuals_node, running_cluster_autoscaler
+from vgpu_testkit.autoscaling.controller import placeholders, running_controller
+from vgpu_testkit.autoscaling.nodes import creations, launched_nodes
+from vgpu_testkit.autoscaling.workloads import submit
+from vgpu_testkit.cluster.packing import new_site
+
+_TIMEOUT_S = 150
+_SHARE, _PLAIN = {"manager.nvidia.com/memory": "24Gi"}, {"nvidia.com/gpu": "1"}
+
+
+@pytest.fixture
+def site(cluster):
+    with new_site(cluster) as found:
+        yield found
+
+
+def _replicate(site, limits, count):
+    """Unlike a bare pod, the autoscaler may evict these."""
+    container, labels = {"name": "main", "image": "none", "resources": {"limits": limits}}, {"app": "movable"}
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [container], "terminationGracePeriodSeconds": 0}}
+    replicas = {"replicas": count, "selector": {"matchLabels": labels}, "template": template}
+    site.api.create(f"/apis/apps/v1/namespaces/{site.name}/replicasets", {"metadata": {"name": "movable"}, "spec": replicas})
+
+
+def _wait_bound(site, count):
+    """Returns the nodes of the namespace's pods, once this many have one."""
+
+    def nodes(pods):
+        return [pod["spec"]["nodeName"] for pod in pods["items"] if "nodeName" in pod["spec"]]
+
+    return set(nodes(site.api.wait_for(site.pods, lambda pods: len(nodes(pods)) == count, timeout_s=_TIMEOUT_S)))
+
+
+def _wait_removed(site, node):
+    wait_until(lambda: not site.api.exists(f"/api/v1/nodes/{node}"), "the node is removed", timeout_s=_TIMEOUT_S)
+
+
+def test_shares_get_two_nodes_from_zero_which_go_with_them(cluster, site):
+    earlier = creations(cluster, "nodes")
+    with running_cluster_autoscaler(cluster), running_controller(cluster, timers={}):
+        submit(site, _SHARE, count=12)
+        nodes = _wait_bound(site, 12)
+
+        site.api.delete(site.pods, grace_s=0)
+
+        for node in nodes:
+            _wait_removed(site, node)
+        assert (creations(cluster, "nodes") - earlier, launched_nodes(cluster), placeholders(cluster)) == (2, [], [])
+
+
+def test_plain_pods_get_their_nodes_one_at_a_time_and_are_not_evicted(cluster, site):
+    earlier = creations(cluster, "pods", "eviction")
+    with running_cluster_autoscaler(cluster):
+        _replicate(site, _PLAIN, 2)
+        _wait_bound(site, 2)
+
+        submit(site, _PLAIN, count=3)
+
+        nodes = _wait_bound(site, 5)
+        assert re.findall(r"setting group size.* size=(\d+)", cluster.log("autoscaler").read_text()) == ["1", "2", "3"]
+        site.api.delete(f"/apis/apps/v1/namespaces/{site.name}/replicasets")
+        site.api.delete(site.pods, grace_s=0)
+        for node in nodes:
+            _wait_removed(site, node)
+        assert creations(cluster, "pods", "eviction") == earlier
+
+
+def test_node_with_the_gpu_label_is_removed_as_unready_while_a_share_runs_there(cluster, site):
+    only_unready = ("--scale-down-unneeded-time=1h", "--scale-down-unready-time=5s", "--max-node-startup-time=40s")
+    with (
+        running_cluster_autoscaler(cluster, *only_unready, labels={GPU_LABEL: "nvidia-h100"}),
+        running_controller(cluster, timers={}),
+    ):
+        _replicate(site, _SHARE, 1)
+        (labelled,) = _wait_bound(site, 1)
+        static = manuals_node()
+        static["metadata"]["name"], static["spec"]["providerID"] = "static", "kwok:static"
+
+        site.api.create("/api/v1/nodes", static)
+
+        _wait_removed(site, labelled)
+        assert _wait_bound(site, 1) == {"static"}
