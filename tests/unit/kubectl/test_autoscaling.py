@@ -92,7 +92,7 @@ def test_plain_pods_get_a_note_where_dra_serves_them_and_the_autoscaler_runs(ter
         {"metadata": {"name": "gpu-manager"}, "spec": {"extendedResourceName": "nvidia.com/gpu"}}
     ]
 
-    assert findings(terminal, "reserves no GPU") == [Mentions("note: Cluster Autoscaler", "safe-to-evict")]
+    assert findings(terminal, "reserves no GPU") == [Mentions("note: Cluster Autoscaler", "one at a time")]
 
     status.clear()
     assert findings(terminal, "reserves no GPU") == []

@@ -20,7 +20,7 @@ recognized by its default status ConfigMap. `kubectl vgpu doctor` knows the labe
       {{- include "vgpu.preflight.add" (list (last .) "warnings" $text) }}
     {{- end }}
     {{- if include "vgpu.has" (list $ "extended-resource") }}
-      {{- $text := "Cluster Autoscaler reserves no GPU for a pod that gets nvidia.com/gpu through DRA, so it can evict such pods although they fit nowhere else: see docs/operate/autoscaling.md#plain-pods" }}
+      {{- $text := "Cluster Autoscaler reserves no GPU for a pod that gets nvidia.com/gpu through DRA, so it adds nodes for such pods one at a time, and does not consolidate them: see docs/operate/autoscaling.md#plain-pods" }}
       {{- include "vgpu.preflight.add" (list (last .) "warnings" $text) }}
     {{- end }}
   {{- end }}

@@ -69,9 +69,9 @@ def check_plain_pods(classes: Iterable[Document]) -> Iterator[Finding]:
     """Reports that DRA serves nvidia.com/gpu, in a cluster with Cluster Autoscaler."""
     if any(fields.mapping(device_class, "spec").get("extendedResourceName") == "nvidia.com/gpu" for device_class in classes):
         yield note(
-            "Cluster Autoscaler reserves no GPU for a pod that gets nvidia.com/gpu through DRA, so it can evict such pods "
-            "although they fit nowhere else",
-            f'annotate them with cluster-autoscaler.kubernetes.io/safe-to-evict: "false": {_PAGE}#plain-pods',
+            "Cluster Autoscaler reserves no GPU for a pod that gets nvidia.com/gpu through DRA, so it adds nodes for such "
+            "pods one at a time, and does not consolidate them",
+            f"where that matters, request the GPUs with a claim: {_PAGE}#plain-pods",
         )
 
 
