@@ -39,6 +39,8 @@ COMPONENTS = (
 # What today's chart does differently, whatever the values are.
 REPLACED = re.compile(
     "/labels/(helm.sh/chart|app.kubernetes.io/version)$|^/Job/vgpu-label-namespace/metadata/name$"  # it ends in a hash of the Job
+    "|^/ValidatingAdmissionPolicy/vgpu-manager-startup-taint/spec/validations/"  # it also allows the removal in two steps
+    '|^/PrometheusRule/.*"alert": "VgpuServiceNotReady"'  # it excludes the controller
 )
 # The values to start from, and those whose effect is compared.
 CASES: list[tuple[Object, Object]] = [
@@ -148,6 +150,8 @@ def _paths(values: Object, prefix: str = "") -> Iterator[str]:
 
 def _fields(node: object, path: str = "") -> Object:
     """Each leaf by its path. Items of a list are identified by their key, as in a strategic merge patch."""
+    if path.endswith("/spec/ingress"):  # a rule has no key, and can gain ports
+        node = dict(enumerate(node))
     if isinstance(node, list) and all(isinstance(item, dict) for item in node):
         node = {item.get("mountPath") or item.get("name") or json.dumps(item, sort_keys=True): item for item in node}
     if not isinstance(node, dict):

@@ -131,7 +131,7 @@ def test_the_chart_works_as_a_subchart(tmp_path: Path) -> None:
 def test_a_numeric_namespace_stays_a_string() -> None:
     rendered = json.dumps(template({}, namespace="4711"))
 
-    assert set(re.findall(r".4711.", rendered)) == {'"4711"'}
+    assert set(re.findall(r".4711.", rendered)) == {'"4711"', "'4711'", ":4711:"}  # the last two are in CEL strings
 
 
 def test_each_service_gets_its_own_options() -> None:

@@ -45,8 +45,10 @@ def _scheduling(word: str) -> Object:
 def test_a_workload_s_own_scheduling_values_replace_the_common_ones() -> None:
     objects = template(ALL | _scheduling("common") | {value: _scheduling(name) for value, name in WORKLOADS.items()})
 
+    expected = {name: _scheduling(name) for name in WORKLOADS.values()}
+    expected["vgpu-webhook"]["nodeSelector"]["kubernetes.io/os"] = "linux"
     for field in ("nodeSelector", "affinity", "tolerations", "priorityClassName"):
-        assert _of_pods(objects, field) == {name: _scheduling(name)[field] for name in WORKLOADS.values()}
+        assert _of_pods(objects, field) == {name: scheduling[field] for name, scheduling in expected.items()}
 
 
 def test_mps_without_device_plugin_runs_on_the_nodes_of_dra_plugin() -> None:

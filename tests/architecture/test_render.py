@@ -217,7 +217,7 @@ def test_mps_adds_its_daemons_and_lets_the_plugin_reach_them(overlay: Path, base
 
 
 def test_the_network_policy_holds_for_every_port_with_metrics(overlay: Path) -> None:
-    components = ["../../components/device-plugin", "../../components/network-policy"]
+    components = [f"../../components/{name}" for name in ("device-plugin", "network-policy", "preemption")]
     outcome = subprocess.run(
         [KUSTOMIZE.parent / "render.sh", _write(overlay, components=components)], capture_output=True, text=True, check=True
     )
