@@ -81,7 +81,7 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(
     assert _set_up(workloads, new_devices) == set_up
     assert _written_by_webhook(cluster) == written
     _release_devices(workloads, new_devices)
-    assert _request_of(workloads, _run_share(workloads)) == "vgpu"
+    assert _request_of(workloads, _run_share(workloads)) == "vgpu/spread-1"
 
 
 def _written_by_webhook(cluster: Cluster) -> Object:

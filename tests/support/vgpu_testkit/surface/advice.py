@@ -77,7 +77,7 @@ def messages() -> tuple[Message, ...]:
 def commands(program: str) -> set[tuple[str, ...]]:
     """The arguments with which messages recommend another project's program. Prose can follow them."""
     found = (match for message in messages() for match in _COMMAND.finditer(message.text) if match[1] == program)
-    return {tuple(match[2].split()) for match in found if match[2].strip()}
+    return {tuple(stage.split()) for match in found for stage in match[2].split(f" | {program} ") if stage.strip()}
 
 
 def undocumented_flags(arguments: tuple[str, ...], usage: str) -> list[str]:
