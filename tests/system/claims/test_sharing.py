@@ -310,7 +310,10 @@ async def test_crash_at_any_step_leaves_all_or_nothing(node: SharingNode, contro
     await arrange()
     control.count()
     await act(CLAIM)
-    calls = [call for call in control.disarm() if ".trash/" not in call.path]
+    # Background tasks empty the trash, and save the GPUs' health, which also syncs the manager directory.
+    background = (".trash/", "health.json")
+    calls = [call for call in control.disarm() if not any(part in call.path for part in background)]
+    calls = [call for call in calls if call.path != str(bench.node.manager_dir)]
     assert any("plan.json" in call.path for call in calls)
     for number, call in enumerate(calls, start=1):
         print(number, call)
