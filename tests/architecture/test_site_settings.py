@@ -22,10 +22,10 @@ DRIVER_USERS = tuple(sorted((*GPU_CLIENTS, "vgpu-gpu-setup")))  # gpu-setup is p
 _PLATFORMS = {"bottlerocket", "gke-cos", "gpu-operator", "k0s", "microk8s", "openshift", "simulated-gpus", "talos"}
 _IN_OTHERS = {"eager-claims", "monitor", "resources", "webhook"}
 _WITH_INPUT = {"driver-root", "kubelet-dir", "manager-dir", "old-names-settings", "site"}
-# A new component is included automatically. Others require device-plugin, so it comes first.
+# A new component is included automatically. Others require device-plugin or karpenter, so these come first.
 FEATURES = sorted(
     {path.name for path in KUSTOMIZE.glob("components/*")} - _PLATFORMS - _IN_OTHERS - _WITH_INPUT,
-    key=lambda name: (name != "device-plugin", name),
+    key=lambda name: (name not in ("device-plugin", "karpenter"), name),
 )
 SETTINGS = """
 imageRegistry: registry.example.com:5000/gpu
@@ -143,6 +143,7 @@ def test_pods_keep_the_service_accounts_that_hold_users_pull_secrets(overlay: Ov
     assert accounts == {
         **dict.fromkeys(("vgpu-device-plugin", "vgpu-gpu-setup", "vgpu-monitor", "vgpu-mps"), "default"),
         **dict.fromkeys(("vgpu-library", "vgpu-manager"), "vgpu-manager"),
+        "vgpu-controller": "vgpu-controller",
         "vgpu-webhook": "vgpu-webhook",
     }
     assert subjects["vgpu-device-plugin-pools"] == [{"kind": "ServiceAccount", "name": "default", "namespace": "gpu-system"}]
@@ -152,7 +153,7 @@ def test_all_our_images_come_from_the_registry_with_the_pull_secrets(changed: li
     others = _values(changed, at=r"\.image$", matching=r"^(?!registry\.example\.com:5000/gpu/vgpu-[a-z-]+:1\.10$)")
 
     assert others <= {"ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest"}
-    assert [pod["imagePullSecrets"] for pod in _pods(changed).values()] == [[{"name": "first"}, {"name": "second"}]] * 7
+    assert [pod["imagePullSecrets"] for pod in _pods(changed).values()] == [[{"name": "first"}, {"name": "second"}]] * 8
 
 
 def test_no_default_host_directory_remains(changed: list[Object]) -> None:
@@ -175,7 +176,8 @@ def test_all_pods_tolerate_the_taint_and_node_pods_follow_the_selector(changed: 
     for name, pod in pods.items():
         others = [toleration for toleration in pod["tolerations"] if not toleration.get("key", "").startswith("startup-taint.")]
         assert others in ([{"key": "dedicated", "operator": "Exists"}], [{"operator": "Exists"}]), name
-    assert pods.pop("vgpu-webhook")["nodeSelector"] == {"kubernetes.io/os": "linux"}
+    for name in ("vgpu-controller", "vgpu-webhook"):
+        assert pods.pop(name)["nodeSelector"] == {"kubernetes.io/os": "linux"}
     for name, pod in pods.items():
         assert pod["nodeSelector"] == {"example.com/gpu": "true"} | (operator if name in DRIVER_USERS else {}), name
 
