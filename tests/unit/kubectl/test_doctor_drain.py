@@ -12,7 +12,9 @@ from vgpu_testkit.kubectl.in_process import json_output
 from vgpu_testkit.messages import Mentions
 
 BLOCKED = Mentions(
-    "wrong: a drain of node-a cannot finish", "webhook.replicas=1", "kubectl delete pdb/vgpu-webhook -n vgpu-manager"
+    "wrong: a drain of node-a cannot finish",
+    "webhook.replicas=1",
+    "kubectl delete poddisruptionbudget/vgpu-webhook -n vgpu-manager",
 )
 UNSCHEDULED = Mentions("wrong: the pod replacement", "it is not scheduled: 1 node(s) were unschedulable")
 

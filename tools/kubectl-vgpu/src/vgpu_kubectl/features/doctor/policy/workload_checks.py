@@ -72,8 +72,8 @@ def check_drain(pods: Iterable[Document], budget: Document) -> Iterator[Finding]
             f"a drain of {nodes[0]} cannot finish, because the PodDisruptionBudget {metadata['name']} protects the webhook's "
             "last pod, and no other node runs a replica",
             "add or uncordon a node; on a cluster of one node, set the Helm value webhook.replicas=1, or with kustomize run "
-            f"`kubectl delete pdb/{metadata['name']} -n {metadata['namespace']}`; new shares are rejected until the "
-            "webhook is back",
+            f"`kubectl delete poddisruptionbudget/{metadata['name']} -n {metadata['namespace']}`; new shares are rejected "
+            "until the webhook is back",
         )
 
 
