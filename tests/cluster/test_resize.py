@@ -263,8 +263,8 @@ def test_selftest_checks_attach_and_leaves_nothing(cluster: Cluster, namespace: 
 
     lines = User(cluster, cluster.admin_kubeconfig).type("kubectl vgpu selftest --timeout 3m").splitlines()
 
-    names = ["attach-closed", "attach", "attach-visible", "attach-limit", "cleanup"]
-    assert [line.split()[:2] for line in lines[-5:]] == [["PASS", name] for name in names]
+    names = ["attach-closed", "attach", "attach-visible", "attach-limit", "short-form", "cleanup"]
+    assert [line.split()[:2] for line in lines[-6:]] == [["PASS", name] for name in names]
     assert "vgpu-selftest" not in kubectl(cluster, "get", "jobs,pods,resourceclaims", "-A", "-o", "name")
 
 
