@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 import structlog
 
+from vgpu_controller.events import pod_event
 from vgpu_controller.placeholders.policy.attempts import Attempt, decode_attempts, encode_attempts
 from vgpu_controller.placeholders.policy.demand import PendingPod, read_budget, read_pod
 from vgpu_controller.placeholders.policy.planner import Cluster, Plan, Planner, keep_node
@@ -199,12 +200,7 @@ class _Placeholders:
         now = self._reported[pod.uid, message] = self._api.now()  # also if it fails, or that would delay the placeholders
         event = {
             "metadata": {"generateName": "vgpu-placeholders-"},
-            "involvedObject": {"apiVersion": "v1", "kind": "Pod", "namespace": pod.namespace, "name": pod.name, "uid": pod.uid},
-            "type": "Warning",
-            "reason": REASON_NO_NODE,
-            "message": message,
-            "source": {"component": "vgpu-controller"},
-            **dict.fromkeys(("firstTimestamp", "lastTimestamp"), now.strftime("%Y-%m-%dT%H:%M:%SZ")),
+            **pod_event(pod, severity="Warning", reason=REASON_NO_NODE, message=message, now=now),
         }
         await self._api.request("POST", f"/api/v1/namespaces/{pod.namespace}/events", body=event)
         _log.info("a pod gets no node", namespace=pod.namespace, pod=pod.name, reason=message)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 from contextlib import suppress
 
+from vgpu_controller.events import pod_event
 from vgpu_controller.preemption.policy.objects import Pod
 from vgpu_kube import fields
 from vgpu_kube.connection import KubeApi
@@ -13,7 +14,6 @@ from vgpu_kube.errors import ApiConflict, ApiNotFound
 from vgpu_kube.scheduling import holds
 
 _CONFLICT_RETRIES = 5
-_REPORTER = "vgpu-controller"
 
 
 async def add_toleration(api: KubeApi, pod: Pod, value: str, effect: str) -> Document:
@@ -57,16 +57,11 @@ async def delete(api: KubeApi, victim: Pod, message: str) -> Document:
 
 
 async def create_event(api: KubeApi, pod: Pod, reason: str, message: str) -> None:
+    severity = "Normal" if reason == holds.REASON_PREEMPTING else "Warning"
     event = {
         "metadata": {"name": f"{pod.name[:200].rstrip('.-')}.{secrets.token_hex(8)}"},
-        "involvedObject": {"apiVersion": "v1", "kind": "Pod", "namespace": pod.namespace, "name": pod.name, "uid": pod.uid},
-        "type": "Normal" if reason == holds.REASON_PREEMPTING else "Warning",
-        "reason": reason,
-        "message": message,
-        "source": {"component": _REPORTER},
+        **pod_event(pod, severity=severity, reason=reason, message=message, now=api.now()),
         "count": 1,
-        "firstTimestamp": _now(api),
-        "lastTimestamp": _now(api),
     }
     await api.request("POST", f"/api/v1/namespaces/{pod.namespace}/events", body=event)
 
