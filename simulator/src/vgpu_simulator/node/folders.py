@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from vgpu_simulator.node import gpu_models, mig
+from vgpu_simulator.node.smi import replace_smi
 
 FIXTURES = Path(__file__).parent / "fixtures"
 
@@ -211,15 +212,15 @@ def _publish(node: Node, state: dict[str, Any]) -> None:
     """
     text = json.dumps(state, indent=1).encode()
     program, end, _ = node.smi.read_bytes().rpartition(b"\0")
-    _replace(node.smi, program + end + text, mode=0o755)
+    replace_smi(node.smi, program + end + text)
     _replace(node.nvml_state, text)
 
 
-def _replace(path: Path, content: bytes, *, mode: int = 0o644) -> None:
+def _replace(path: Path, content: bytes) -> None:
     """Replaces a file in one step, with an mtime no earlier version had: that is how the mock tells its states apart."""
     temporary = path.with_suffix(".part")
     temporary.write_bytes(content)
-    temporary.chmod(mode)
+    temporary.chmod(0o644)
     now_ns = time.time_ns()
     os.utime(temporary, ns=(now_ns, now_ns))
     temporary.rename(path)

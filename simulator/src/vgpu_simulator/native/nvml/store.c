@@ -17,6 +17,8 @@
 #include <unistd.h>
 
 #define PENDING "mock.pending"
+#define SMI "mock/bin/nvidia-smi"
+#define KEPT_SMI_VERSIONS 64 /* as in node/smi.py */
 
 struct bytes {
     char *start;
@@ -90,13 +92,28 @@ static void unlock_store(struct store *store)
     free(store->state);
 }
 
+/* runc rejects a container if a file is deleted while it mounts it, so the latest versions stay under other names. */
+static bool replace_smi(int directory, struct bytes program, struct bytes state)
+{
+    char kept[64];
+    int count = openat(directory, "mock/bin/.nvidia-smi.count", O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
+    if (count < 0)
+        return false;
+    off_t number = write(count, ".", 1) == 1 ? lseek(count, 0, SEEK_CUR) : -1;
+    close(count);
+    snprintf(kept, sizeof kept, "mock/bin/.nvidia-smi.%d", (int)(number % KEPT_SMI_VERSIONS));
+    if (number < 0 || !replace_file(directory, kept, 0755, program, state))
+        return false;
+    /* Not every file system can exchange files. */
+    return renameat2(directory, kept, directory, SMI, RENAME_EXCHANGE) == 0 || renameat(directory, kept, directory, SMI) == 0;
+}
+
 static bool update_smi(const struct store *store)
 {
-    static const char name[] = "mock/bin/nvidia-smi";
-    struct bytes program = read_file(store->directory, name);
+    struct bytes program = read_file(store->directory, SMI);
     const char *end = program.size == 0 ? NULL : memrchr(program.start, '\0', program.size);
     struct bytes head = {program.start, end == NULL ? 0 : (size_t)(end + 1 - program.start)};
-    bool is_current = end == NULL || replace_file(store->directory, name, 0755, head, store->text);
+    bool is_current = end == NULL || replace_smi(store->directory, head, store->text);
     free(program.start);
     return is_current;
 }
