@@ -73,6 +73,18 @@ class TestEachCommand:
 
         assert ("memory: 32Gi" in text, "budget" in text) == (True, False)
 
+    def test_resize_of_another_deployment_with_a_similar_name_stays_charged(self, terminal, advice):
+        shares = replicas(terminal, memory="137Gi")
+        shares.add("api-cache-0", gib=8, cores=10, peak_gib=4, owner=shares.deployment("api-cache", replicas=1))
+        shares.publish()
+        extension, companion = extension_of_notebook("more", gib=2, cores=1)
+        extension["spec"]["devices"]["config"] = [config_entry(pod="api-cache-0", pod_uid=UID, container="main")]
+        terminal.objects["pods"][-1]["metadata"]["uid"] = UID
+        terminal.objects["resourceclaims"].append(extension)
+        terminal.objects["pods"].append(companion)
+
+        assert advice(shares) == Mentions(f"{ASK} 138Gi of its 137Gi")
+
 
 @pytest.mark.parametrize("advice", [of_recommend, of_why])
 @pytest.mark.parametrize(("memory", "is_blocked"), [("55Gi", True), ("56Gi", False)])

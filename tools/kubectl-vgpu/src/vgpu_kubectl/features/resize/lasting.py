@@ -12,7 +12,7 @@ from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.features.advice import risks
 from vgpu_kubectl.features.advice.changes import LastingChange, plan_change
-from vgpu_kubectl.features.advice.lasting import find_controller, for_cluster
+from vgpu_kubectl.features.advice.lasting import find_controller, find_controllers, for_cluster
 from vgpu_kubectl.features.advice.rollout import plan_room
 from vgpu_kubectl.features.resize.policy.plan import Change, Plan
 from vgpu_kubectl.features.resize.policy.size import MINIMUM, ZERO, Size
@@ -52,26 +52,30 @@ def find_change(api: Api, pod: Document, container: str, wanted: RequestedTotals
     controller, memory, cores = find_controller(api, pod), wanted.memory_bytes, wanted.cores_percent
     old = sum(sizes, ZERO)
     new = sum((Size(memory or size.memory_bytes, cores or size.cores_percent) for size in sizes), ZERO)
-    use = read_budget(
-        api, pod["metadata"]["namespace"], replaced=controller.name + "-" if controller else pod["metadata"]["name"]
-    )
+    use = read_budget(api, pod["metadata"]["namespace"], replaced=pod)
     first = plan_room(controller, use, old=old.amount, new=new.amount)
     change = plan_change(pod, controller, container, memory_bytes=memory, cores_percent=cores)
     return for_cluster(api, pod, replace(change, first=first))
 
 
-def read_budget(api: Api, namespace: str, *, replaced: str = "") -> BudgetUse | None:
-    """Returns the budget with a lower bound of its usage. It omits the extensions of pods whose names start with `replaced`."""
-
-    def is_charged(claim: Document) -> bool:
-        target = replaced and target_of_claim(claim)
-        return is_allocated(claim) and not (target and target.pod.name.startswith(replaced))
-
+def read_budget(api: Api, namespace: str, *, replaced: Document | None = None) -> BudgetUse | None:
+    """Returns the budget with a lower bound of its usage. It omits the extensions of `replaced` and of its fellow replicas."""
     with suppress(Forbidden, NotFound):
         for budget in parse_budgets([api.get(f"/api/v1/namespaces/{namespace}")]):
-            claims = filter(is_charged, api.list_all("resourceclaims", namespace=namespace))
-            return sum_charges([budget], claims, (), DEFAULT_CLASSES, ())[0]
+            claims = list(filter(is_allocated, api.list_all("resourceclaims", namespace=namespace)))
+            targets = [target.pod.name if (target := target_of_claim(claim)) else "" for claim in claims]
+            omitted = _replica_names(api, replaced) if replaced and any(targets) else ()
+            charged = (claim for claim, name in zip(claims, targets, strict=True) if name not in omitted)
+            return sum_charges([budget], charged, (), DEFAULT_CLASSES, ())[0]
     return None
+
+
+def _replica_names(api: Api, pod: Document) -> set[str]:
+    """Returns the names of `pod` and of the other pods with its topmost controller."""
+    pods = [pod, *api.in_full().list_all("pods", namespace=pod["metadata"]["namespace"])]
+    names = [other["metadata"]["name"] for other in pods]
+    workloads = [str(controller or name) for controller, name in zip(find_controllers(api, pods), names, strict=True)]
+    return {name for name, workload in zip(names, workloads, strict=True) if workload == workloads[0]}
 
 
 def _to_keep(share: Share, change: Change, extensions: int) -> RequestedTotals:
