@@ -11,6 +11,7 @@ The package looptime does not fit: it lets real time pass during thread pool job
 from __future__ import annotations
 
 import asyncio
+import selectors
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -75,7 +76,7 @@ class VirtualTime:
             patch.setattr(self, "_is_installed", True)
             patch.setattr(time, "monotonic", read)  # loop.time() calls it
             patch.setattr(time, "perf_counter", read)
-            patch.setattr(selector, "select", partial(self._select, selector.select))
+            patch.setattr(selector, "select", partial(self._select, selector, selector.select))
             patch.setattr(asyncio, "wrap_future", wrap)
             patch.setattr(asyncio.futures, "wrap_future", wrap)  # run_in_executor() calls it
             yield
@@ -90,13 +91,16 @@ class VirtualTime:
         future.add_done_callback(self._jobs.discard)
         return future
 
-    def _select(self, select: Callable[[float | None], list[Any]], timeout_s: float | None) -> list[Any]:
+    def _select(
+        self, selector: selectors.BaseSelector, select: Callable[[float | None], list[Any]], timeout_s: float | None
+    ) -> list[Any]:
         self._elapsed_s += _ITERATION_S
         if not timeout_s:
             return select(timeout_s)
         if self._is_paused or (self._jobs and not self._are_threads_blocked):
             return select(None)
-        ready = select(_DELIVERY_S if timeout_s >= _LONG_JUMP_S else 0)
+        has_sockets = len(selector.get_map()) > 1  # The loop always watches its own wake-up socket.
+        ready = select(_DELIVERY_S if has_sockets and timeout_s >= _LONG_JUMP_S else 0)
         if not ready:
             self._elapsed_s += timeout_s
         return ready
