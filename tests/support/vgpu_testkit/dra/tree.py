@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import platform
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
@@ -205,19 +205,32 @@ class DraTree:
         Without the registration sockets, which each dra-plugin recreates, and the states that were reported in Events.
         """
         return {
-            os.path.relpath(path, self.root): (status.st_ino, status.st_mtime_ns, _content(path))
-            for top in (Path(self.agent.root), self.cdi_dir)
-            for path in sorted(top.rglob("*"))
-            if (status := path.lstat()) and {"registry", "reported"}.isdisjoint(path.parts)
+            entry.path.removeprefix(f"{self.root}/"): _file_state(entry)
+            for top in (self.agent.root, self.cdi_dir)
+            for entry in _entries_below(str(top), without=("registry", "reported"))
         }
 
     def files(self) -> list[str]:
         """Paths below claims/ and in the CDI directory, without the trash's content and the empty trash itself."""
-        claims = Path(self.agent.claims)
-        below = [str(p.relative_to(claims)) for p in claims.rglob("*")]
+        claims = str(self.agent.claims)
+        below = [entry.path.removeprefix(f"{claims}/") for entry in _entries_below(claims)]
         kept = [p for p in below if p != ".trash" and not p.startswith(".trash/")]
         return sorted(kept + [f"cdi/{p.name}" for p in self.cdi_dir.iterdir()])
 
 
-def _content(path: Path) -> bytes:
-    return path.read_bytes() if path.is_file() and path.stat().st_size else b""  # only root can open a closed gate
+def _entries_below(directory: str, *, without: tuple[str, ...] = ()) -> Iterator[os.DirEntry[str]]:
+    """Yields what `Path.rglob("*")` does, several times faster. Property tests walk the tree after each step."""
+    try:
+        entries = [entry for entry in os.scandir(directory) if entry.name not in without]
+    except (FileNotFoundError, NotADirectoryError, PermissionError):
+        return
+    for entry in entries:
+        yield entry
+        if entry.is_dir(follow_symlinks=False):
+            yield from _entries_below(entry.path, without=without)
+
+
+def _file_state(entry: os.DirEntry[str]) -> FileState:
+    status = entry.stat(follow_symlinks=False)
+    has_content = entry.is_file() and entry.stat().st_size  # only root can open a closed gate
+    return status.st_ino, status.st_mtime_ns, Path(entry).read_bytes() if has_content else b""
