@@ -46,6 +46,8 @@ _FOREIGN_MESSAGES = {
     "unresolvable CDI devices",
 }
 
+_kubectl_options = cache(known_options)
+
 
 @cache
 def _syntax() -> list[ast.AST]:
@@ -145,7 +147,7 @@ def test_feature_gate_reference_has_every_gate_with_its_default() -> None:
 
 
 def test_kubectl_page_has_every_command() -> None:
-    assert {key.split()[2] for key in _keys("docs/use/kubectl-vgpu.md")} == set(known_options())
+    assert {key.split()[2] for key in _keys("docs/use/kubectl-vgpu.md")} == set(_kubectl_options())
 
 
 def test_each_alert_links_to_a_runbook_with_its_severity() -> None:
@@ -229,7 +231,7 @@ def test_every_documented_command_runs_on_the_cluster_or_has_a_reason_not_to() -
 @pytest.mark.parametrize("name", DOCUMENTS)
 def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
     known = {f"--{option.name}" for option in vars(options).values() if isinstance(option, Option)}
-    known |= {option for of_command in known_options().values() for option in of_command}
+    known |= {option for of_command in _kubectl_options().values() for option in of_command}
     # Of any program, kube-apiserver, nvidia-ctk, kubectl and docker.
     foreign = {"--help", "--limits", "--field-selector", "--runtime-config", "--create-all"}
     foreign |= {"--ignore-daemonsets", "--delete-emptydir-data", "--overwrite", "--build-arg", "--unix-socket", "--validate"}

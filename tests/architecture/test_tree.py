@@ -6,6 +6,7 @@ import ast
 import subprocess
 import sys
 from collections import Counter, defaultdict
+from functools import cache
 from graphlib import TopologicalSorter
 from itertools import accumulate
 from pathlib import Path
@@ -24,8 +25,14 @@ def tracked(*patterns: str) -> list[Path]:
     return [ROOT / line for line in shown.splitlines() if (ROOT / line).exists()]
 
 
-def hand_written() -> list[Path]:
-    return [p for p in tracked("*.py") if "_gen" not in p.parts]
+@cache
+def hand_written() -> tuple[Path, ...]:
+    return tuple(p for p in tracked("*.py") if "_gen" not in p.parts)
+
+
+@cache
+def class_names(path: Path) -> tuple[str, ...]:
+    return tuple(node.name for node in ast.parse(path.read_text()).body if isinstance(node, ast.ClassDef))
 
 
 def test_modules_of_the_services_have_at_most_400_lines() -> None:
@@ -55,8 +62,7 @@ def test_a_service_sees_no_two_classes_of_one_name(service: str) -> None:
     homes: dict[str, list[str]] = defaultdict(list)
     for path in hand_written():
         if "src" in path.parts and {service, *shared} & set(path.parts):
-            tree = ast.parse(path.read_text())
-            for name in (node.name for node in tree.body if isinstance(node, ast.ClassDef)):
+            for name in class_names(path):
                 homes[name].append(str(path.relative_to(ROOT)))
 
     assert {name: where for name, where in homes.items() if len(where) > 1} == {}
