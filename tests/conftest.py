@@ -37,9 +37,24 @@ hypothesis.settings.load_profile("repeatable")
 pytest.MonkeyPatch().setattr(providers, "_get_local_constants", lambda: providers._local_constants)
 
 
+def pytest_collection() -> None:
+    """Pauses the garbage collector: what collection allocates either lives until the end, or has few cycles."""
+    gc.disable()
+
+
 def pytest_collection_finish() -> None:
     """Modules and collected tests live until the end, so the garbage collector need not traverse them again."""
     gc.freeze()
+    gc.enable()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def no_ca_bundle(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Hides the machine's CA bundle from the tests that reach only their own servers. Each API client would parse all of it."""
+    with pytest.MonkeyPatch.context() as patch:
+        if any(request.path.is_relative_to(Path(__file__).with_name(suite)) for suite in ("unit", "system")):
+            patch.setenv("SSL_CERT_FILE", os.devnull)
+        yield
 
 
 @pytest.fixture
