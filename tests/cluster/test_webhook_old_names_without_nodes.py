@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -31,6 +32,19 @@ def _template(cluster: Cluster, name: str, *, day: str) -> None:
     metadata = {"name": name, "labels": {"manager.nvidia.com/old-names-of": day}}
     spec = claim_spec(request("vgpu", memory="1Gi", cores="10"))
     cluster.api.create(TEMPLATES, {"metadata": metadata, "spec": {"spec": spec}})
+
+
+def _create_before_the_policy(cluster: Cluster, pod: Object) -> None:
+    """Creates a pod with the short form without the policy that would reject it. `webhook` installs the policy again."""
+
+    def is_created() -> bool:
+        with suppress(ApiError):
+            return bool(cluster.api.create(PODS, pod))
+        return False
+
+    with suppress(ApiError):  # an earlier test may have installed it
+        cluster.api.delete("/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/vgpu-manager-short-form")
+    wait_until(is_created, "the API server admits the short form")
 
 
 @pytest.fixture(autouse=True)
@@ -97,7 +111,7 @@ def test_gpus_of_one_numa_node_are_preferred_and_others_do(cluster: Cluster) -> 
 def test_command_of_why_recreates_a_pod_that_is_older_than_the_webhook(cluster: Cluster, tmp_path: Path) -> None:
     document = _pod("early")
     document["spec"]["containers"][0]["resources"] = {"limits": {"manager.nvidia.com/memory": "8Gi"}}
-    cluster.api.create(PODS, document)
+    _create_before_the_policy(cluster, document)
     assert "the webhook is not installed" in kubectl_vgpu(cluster, "why", "early")
 
     with webhook(cluster):
