@@ -38,8 +38,7 @@ _log = structlog.get_logger()
 DRAIN_S = 10.0
 _LAST_RESPONSES_S = 0.5  # the part of the drain that is left for sending the last responses
 _DIRECTORY_POLLS, _DIRECTORY_POLL_S = 300, 0.1  # 30 s for dra-plugin's start
-_FIRST_BYTES_S = 0.5  # for clients that have connected to this instance, but not sent their call yet
-_LAST_READS_S = 5.0  # for requests that have arrived but have not been read yet
+_LAST_READS_S = 5.0  # for the calls of clients that have connected to this instance
 _MAX_CONNECTIONS = 4096
 _LIMITS = PeerLimits(
     allowed_uids=None,
@@ -207,7 +206,6 @@ class _Instance:
             parts.sockets.leave()
             self._debug_socket.withdraw()  # under the lock: later it could race with the successor's rename
             os.close(lock)
-            await asyncio.sleep(_FIRST_BYTES_S)
             await parts.server.read_all(within_s=_LAST_READS_S)
             _log.info("stopping", held=len(parts.service.held()))
             parts.service.drain(DRAIN_S - _LAST_RESPONSES_S)

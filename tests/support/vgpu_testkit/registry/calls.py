@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import PurePath
 
-from grpclib.client import Channel
 from grpclib.exceptions import StreamTerminatedError
 
 from vgpu_proto.registry import ContainerDeviceRequest, VDeviceRegistryStub
+from vgpu_simulator.kubelet.connection import KubeletChannel
 from vgpu_testkit.dra.calls import ConnectionBroke
 
 _CALL_S = 20.0
@@ -20,11 +20,11 @@ async def register(socket: PurePath, *, pod_uid: str = "", container: str = "", 
         GRPCError: registry rejected the call.
         ConnectionBroke: registry is unavailable, or disconnected.
     """
-    channel = Channel(path=str(socket))
+    channel = KubeletChannel(str(socket))  # like device-client, it finishes a call after a GOAWAY
     request = ContainerDeviceRequest(pod_uid=pod_uid, container_name=container, register_uuid=register_uuid)
     try:
         await VDeviceRegistryStub(channel).register_container_device(request, timeout=_CALL_S)
     except (OSError, StreamTerminatedError) as exc:
         raise ConnectionBroke(f"registry: {exc}") from exc
     finally:
-        channel.close()
+        await channel.aclose()

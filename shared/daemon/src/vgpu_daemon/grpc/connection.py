@@ -65,6 +65,7 @@ class Connection(H2Protocol):
     ) -> None:
         super().__init__(plain.handler, plain.config, plain.h2_config)
         self.door = door
+        self.has_called = False
         self._limits = limits
         self._streams = streams
         self._on_end = on_end

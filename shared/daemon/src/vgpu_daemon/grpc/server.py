@@ -134,11 +134,11 @@ class GrpcServer:
             door.resume()
 
     async def read_all(self, *, within_s: float) -> None:
-        """Waits until all input that clients have sent so far is handled, for at most `within_s` seconds."""
+        """Waits until each connected client has made a call, and all input is handled, for at most `within_s` seconds."""
         for _ in range(int(within_s / _POLL_S)):
-            if not any(connection.door.turns.is_busy for connection in self.connections):
+            await asyncio.sleep(_POLL_S)  # a socket that has just been accepted is not among the connections yet
+            if all(connection.has_called and not connection.door.turns.is_busy for connection in self.connections):
                 return
-            await asyncio.sleep(_POLL_S)
 
     async def stop(self, grace_s: float) -> None:
         """Rejects new connections and calls, waits up to `grace_s` seconds for the running calls, then closes all connections.
@@ -209,6 +209,7 @@ def _whole_request(stream: Stream[Any, Any], receive_s: float) -> Callable[[], A
 async def _bind_context(event: RecvRequest) -> None:
     transport = cast(Any, event.peer)._transport
     protocol = transport.get_protocol()
+    protocol.has_called = True
     protocol.door.turns.charge(_CALL_S)
     context.peer.set(protocol.peer)
     context.tenant.set(protocol.door.name)
