@@ -92,10 +92,11 @@ def test_hold_ends_after_five_minutes_and_returns_for_the_end_of_a_long_grace_pe
     world.run("old", "a", terminationGracePeriodSeconds=3600)
     world.wait("new", WHOLE)
 
-    assert world.advance(299) == ["hold a for new", "delete old"]
-    assert world.advance(1200) == ["release a", "new: it waits for pods that are already terminating"]
-    assert world.advance(2000) == ["new: it waits for pods that are already terminating"]  # the first Event expires
-    assert world.advance(100) == ["hold a for new"]
+    assert world.advance(299, every_s=20) + world.advance() == ["hold a for new", "delete old"]
+    assert world.advance(0.5) == ["release a", "new: it waits for pods that are already terminating"]
+    assert world.advance(1200, every_s=100) == []
+    assert world.advance(2000, every_s=100) == ["new: it waits for pods that are already terminating"]  # the first Event expires
+    assert world.advance(100, every_s=10) == ["hold a for new"]
 
 
 def test_hold_stays_while_a_process_outlives_the_victim(world):
@@ -182,8 +183,8 @@ def test_endless_pods_of_high_priority_leave_the_node_open_half_of_the_time():
         world.remove(*list(world.pods))
         world.run("bait", "a")
         world.wait(f"n{number}", WHOLE)
-        for _ in range(30):
-            world.advance()
-            held_s += bool(world.inventory.holds)
+        for _ in range(6):
+            world.advance(5, every_s=5)
+            held_s += 5 * bool(world.inventory.holds)
 
     assert 1500 < held_s < 1900

@@ -89,13 +89,13 @@ class World:
             self.put(self.inventory.note_pod, objects.read_pod, self.pods.pop(name), exists=False)
             self.put(self.inventory.note_claim, objects.read_claim, claim_for(name=name), exists=False)
 
-    def advance(self, seconds=1.0):
-        """Runs a round twice a second, and returns the new entries of the log."""
+    def advance(self, seconds=1.0, *, every_s=0.5):
+        """Runs a round at this interval, and returns the new entries of the log."""
         known, end_s = len(self.log), self.now_s + seconds
         while self.now_s < end_s:
             for step in filter(None, self.planner.plan_round()):
                 self._apply(step)
-            self.now_s += 0.5
+            self.now_s = min(self.now_s + every_s, end_s)
         return self.log[known:]
 
     def _apply(self, step):
