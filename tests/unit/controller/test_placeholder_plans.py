@@ -2,96 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from vgpu_controller.config import parse_config
 from vgpu_controller.placeholders.policy.attempts import Attempt, decode_attempts, encode_attempts
-from vgpu_controller.placeholders.policy.demand import read_budget, read_pod
-from vgpu_controller.placeholders.policy.planner import Cluster, Planner
 from vgpu_daemon.run import BadUsage
-from vgpu_kube.cluster.kept import keep_claim, keep_class
-from vgpu_kube.requests.hardware import Hardware, read_slice
 from vgpu_kube.scheduling import holds
 from vgpu_state.errors import MalformedInput
-from vgpu_state.units import GIB
-from vgpu_testkit.dra.values import h100
-from vgpu_testkit.kubectl.documents import CLASSES
-from vgpu_testkit.kubectl.scheduling import claim_for, pod_for, published, request, share
+from vgpu_testkit.autoscaling.world import DISTINCT, ON_A100, OURS, STARTUP, WHOLE, World
+from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, request, share
 from vgpu_testkit.messages import Mentions
-
-OURS = {"manager.nvidia.com/vgpu": "true"}
-STARTUP = {"key": "startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager", "effect": "NoSchedule"}
-WHOLE = request("gpu-manager")
-ON_A100 = share(8, 10, "device.attributes['manager.nvidia.com'].productName == 'NVIDIA A100'")
-DISTINCT = [{"distinctAttribute": "manager.nvidia.com/uuid"}]
-
-
-class World:
-    """A cluster as the controller's caches have it."""
-
-    def __init__(self, *, gib=80, has_karpenter=True):
-        self.now = datetime(2026, 1, 1, tzinfo=UTC)
-        self.pods, self.claims, self.nodes, self.budget = {}, {}, {}, {}
-        self._hardware, self._gib, self._has_karpenter = Hardware(), gib, has_karpenter
-        self._planner = Planner(self._hardware, {}, gpu_bytes=gib * GIB)
-
-    def restart(self):
-        self._planner = Planner(
-            self._hardware, decode_attempts(encode_attempts(self._planner.attempts)), gpu_bytes=self._gib * GIB
-        )
-
-    def add(self, *wanted, count=1, cpu=0, constraints=(), **spec):
-        for _ in range(count):
-            name = f"pod-{len(self.claims):04}"
-            self.claims[name] = claim_for(*wanted, name=name, constraints=constraints)
-            pod = self.pods[name] = pod_for(name, self.claims[name], limits={"cpu": str(cpu)}, **spec)
-            pod["metadata"] |= {"uid": name, "creationTimestamp": self.now.isoformat()}
-            pod["status"] = {"conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}]}
-        return pod
-
-    def add_node(self, name, *taints, gib=80, gpus=2, labels=None):
-        labels = OURS | ({"karpenter.sh/nodepool": "gpus"} if labels is None else labels)
-        metadata = {"name": name, "labels": labels, "creationTimestamp": self.now.isoformat()}
-        self.nodes[name] = {"metadata": metadata, "spec": {"taints": list(taints)}, "status": {"allocatable": {"cpu": "16"}}}
-        for document in published(name, *(replace(h100(index), memory_bytes=gib * GIB) for index in range(gpus))):
-            self._hardware.note(None, None, read_slice(document))
-        self.plan(0)
-
-    def bind(self, pod, node, *, gib=8):
-        name = self.pods.pop(pod["metadata"]["name"])["metadata"]["name"]
-        result = {"driver": "manager.nvidia.com", "pool": node, "device": "vgpu-0", "request": "r0"}
-        result["consumedCapacity"] = {"memory": f"{gib}Gi", "cores": "10"}
-        self.claims[name]["status"] = {"allocation": {"devices": {"results": [result]}}}
-
-    def plan(self, after_s=5):
-        """The plan after this many seconds without a change."""
-        classes = {document["metadata"]["name"]: keep_class(document) for document in CLASSES}
-        for step_s in (0, after_s):
-            self.now += timedelta(seconds=step_s)
-            cluster = Cluster(
-                pods=[read_pod(pod) for pod in self.pods.values()],
-                nodes=list(self.nodes.values()),
-                claims=map(keep_claim, self.claims.values()),
-                find_budget=lambda name: read_budget({"metadata": {"name": name, "labels": self.budget}}),
-                find_class=classes.get,
-                node_selector=OURS,
-                has_karpenter=self._has_karpenter,
-                now=self.now,
-            )
-            plan = self._planner.advance(cluster)
-        return plan
-
-    def requests(self, after_s=5):
-        return [placeholder["resources"]["requests"] for placeholder in self.plan(after_s).placeholders.values()]
-
-    def gpus(self, after_s=5):
-        return [int(requests["nvidia.com/gpu"]) for requests in self.requests(after_s) if "nvidia.com/gpu" in requests]
-
-    def denials(self, after_s=5):
-        return {pod.name: reason for pod, reason in self.plan(after_s).denials.items()}
 
 
 @pytest.mark.parametrize(
@@ -103,7 +25,19 @@ class World:
         ([WHOLE], 2, (), [1, 1]),
         ([request("gpu-manager", count=4)], 2, (), [4, 4]),
         ([share(30, 10, count=2)], 3, DISTINCT, [2, 2]),
+        ([share(30, 10, count=2)], 3, (), [2, 2]),
+        ([share(30, 10), share(30, 10)], 3, DISTINCT, [2, 2]),
+        ([share(8, 10)] * 3, 1, [DISTINCT[0] | {"requests": ["r0", "r2"]}], [2]),
+        ([share(8, 10)] * 2, 1, [{"matchAttribute": "manager.nvidia.com/uuid"}], [1]),
         ([share(30, 10), share(30, 10), WHOLE], 1, (), [2]),
+        ([request("vgpu-manager", capacity={"requests": {"memory": "8Gi"}})], 2, (), [1, 1]),
+        ([request("gpu-manager", capacity={"requests": {"memory": "8Gi"}}), share(8, 10)], 1, (), [2]),
+        ([request("gpu-manager", allocationMode="All")], 1, (), [1]),
+        ([request("gpu-manager", count=32)], 1, (), [32]),
+        ([request("gpu-manager", count=32), WHOLE], 1, (), []),
+        ([WHOLE, request("nic")], 1, (), [1]),
+        ([WHOLE, request("mig-manager")], 1, (), []),
+        ([request("missing", f"{ATTRIBUTES}.type == 'gpu'", "device.driver == 'manager.nvidia.com'")], 1, (), []),
         ([[request("gpu-manager", count=4), WHOLE]], 1, (), [1]),
         ([request("mig-manager")], 1, (), []),
         ([request("missing")], 1, (), []),

@@ -13,9 +13,13 @@ from vgpu_kube.budgets import Amount, GpuBudget
 from vgpu_kube.documents import Document
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_kube.requests.hardware import DeviceModel
+from vgpu_kube.requests.limits import WHOLE_PERCENT
 from vgpu_kube.requests.sizes import Catalog
+from vgpu_kube.requests.topology import as_written
 from vgpu_kube.scheduling import holds
+from vgpu_kube.scheduling.allocator import MAX_DEVICES
 from vgpu_kube.scheduling.capacity import ZERO
+from vgpu_kube.scheduling.claims import Request, read_claim
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_state.errors import MalformedInput
 
@@ -46,17 +50,21 @@ class PendingPod:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Need:
-    """A request for shares or whole GPUs. `selectors` include those of its class."""
+    """A request for shares or whole GPUs. `selectors` include those of its class.
+
+    `distinct` are its distinctAttribute constraints, by the position of the claim in the pod and their own in the claim.
+    """
 
     asked: RequestedDevices
     selectors: tuple[str, ...]
+    distinct: frozenset[tuple[int, int]]
 
     def amount_of(self, gpu: Amount) -> Amount:
         """Returns what one of the requested devices takes of such a GPU."""
         if self.asked.kind is Kind.WHOLE:
             return gpu
         memory, cores = self.asked.memory_bytes, self.asked.cores_percent
-        return Amount(memory_bytes=memory or gpu.memory_bytes, cores_percent=cores or gpu.cores_percent)
+        return Amount(memory_bytes=memory or gpu.memory_bytes, cores_percent=cores or min(gpu.cores_percent, WHOLE_PERCENT))
 
     def fits(self, device: DeviceModel) -> bool:
         """Returns whether the device could serve it when idle."""
@@ -82,9 +90,13 @@ def is_within(amount: Amount, limit: Amount) -> bool:
 
 
 def read_pod(pod: Document) -> PendingPod | None:
-    """Reduces an unscheduled pod for the cache. Returns None if it has no claims."""
+    """Reduces an unscheduled pod for the cache. Returns None if it has no claims, or requests more than any node has."""
     metadata, spec, claims = pod["metadata"], pod["spec"], fields.claim_names(pod)
     if not claims:
+        return None
+    try:
+        requests = pod_requests(pod)
+    except MalformedInput:  # the API server accepts longer numbers than we do
         return None
     required = fields.mapping(spec, "affinity", "nodeAffinity", _REQUIRED)
     placement = {
@@ -96,7 +108,6 @@ def read_pod(pod: Document) -> PendingPod | None:
     is_pinned = any(term.get("matchFields") for term in fields.sequence(required, "nodeSelectorTerms"))
     is_held_back = is_pinned or "deletionTimestamp" in metadata or bool(fields.status(pod).get("nominatedNodeName"))
     reasons = {condition["type"]: condition.get("reason") for condition in fields.sequence(pod, "status", "conditions")}
-    requests = pod_requests(pod)
     return PendingPod(
         namespace=metadata["namespace"],
         name=metadata["name"],
@@ -133,7 +144,7 @@ def plan_demands(
     free = {name: claim for name, claim in claims.items() if not fields.allocation_results(claim)}
     # The claims of a pod that never had a scheduling gate are already charged.
     for pod in sorted(pods, key=lambda pod: pod.was_gated):
-        needs = [_read_needs(free[name], catalog) if name in free else None for name in pod.claims]
+        needs = [_read_needs(free[name], place, catalog) if name in free else None for place, name in enumerate(pod.claims)]
         if None in needs or not any(needs):
             continue
         if budget:
@@ -146,10 +157,21 @@ def plan_demands(
         yield Demand(pod=pod, needs=tuple(need for of_claim in needs for need in of_claim or ()))
 
 
-def _read_needs(claim: Document, catalog: Catalog) -> list[Need] | None:
+def _read_needs(claim: Document, place: int, catalog: Catalog) -> list[Need] | None:
     """Returns None if a placeholder cannot stand for the claim, such as for a MIG device. The last alternative counts."""
-    last = (alternatives[-1] for alternatives in catalog.read_requests(claim["spec"]))
-    wanted = [asked for asked in last if asked.kind not in _WITHOUT_GPU and not asked.has_admin_access]
-    if any(asked.kind not in (Kind.SHARE, Kind.WHOLE) or not catalog.find_class(asked.device_class) for asked in wanted):
+    spec = as_written(claim["spec"])
+    try:
+        last = [alternatives[-1] for alternatives in read_claim(spec, catalog.read_requests(spec), {})]
+    except MalformedInput:
         return None
-    return [Need(asked=asked, selectors=catalog.selectors(asked)) for asked in wanted]
+    needs = [
+        Need(asked=request.asked, selectors=catalog.selectors(request.asked), distinct=_distinct(request, place))
+        for request in last
+        if request.asked.kind not in _WITHOUT_GPU and not request.asked.has_admin_access
+    ]
+    is_supported = (need.asked.kind in (Kind.SHARE, Kind.WHOLE) and catalog.find_class(need.asked.device_class) for need in needs)
+    return needs if all(is_supported) and sum(need.asked.count for need in needs) <= MAX_DEVICES else None
+
+
+def _distinct(request: Request, place: int) -> frozenset[tuple[int, int]]:
+    return frozenset((place, constraint.position) for constraint in request.constraints if constraint.is_distinct)

@@ -71,16 +71,18 @@ def name_placeholders(placeholders: Iterable[Document]) -> dict[str, Document]:
 
 
 def _take(free: Sequence[Amount], needs: Iterable[Need], gpu: Amount) -> list[Amount] | None:
-    """Returns the room that the needs leave on these GPUs, or None if they do not fit."""
-    left = list(free)
+    """Returns the room that the needs leave on these GPUs, or None if they do not fit. A request gets each GPU at most once."""
+    left, placed = list(free), list[tuple[Need, set[int]]]()
     for need in needs:
-        amount, taken = need.amount_of(gpu), set[int]()
+        amount, own = need.amount_of(gpu), set[int]()
+        taken = {place for other, places in placed if other.distinct & need.distinct for place in places}
         for _ in range(need.asked.count or 1):
-            position = next((place for place, room in enumerate(left) if is_within(amount, room) and place not in taken), None)
-            if position is None:
+            roomy = (place for place, room in enumerate(left) if is_within(amount, room))
+            if (position := next((place for place in roomy if place not in own and place not in taken), None)) is None:
                 return None
             left[position] -= amount
-            taken |= {position} if need.asked.is_distinct else set()
+            own.add(position)
+        placed.append((need, own))
     return left
 
 

@@ -91,16 +91,14 @@ class Planner:
         self.attempts = {pod.uid: self.attempts[pod.uid] for pod in cluster.pods if pod.uid in self.attempts}
         demands = sorted(self._demands(cluster, claims), key=lambda demand: _queue_order(demand.pod))
         self._waiting_since = {demand.pod.uid: self._waiting_since.get(demand.pod.uid, cluster.now) for demand in demands}
+        placements = {text: _on_our_nodes(text, cluster) for text in {demand.pod.placement for demand in demands}}
         groups: defaultdict[str, list[Demand]] = defaultdict(list)
         for demand in demands:
-            groups[demand.pod.placement].append(demand)
+            if placement := placements[demand.pod.placement]:
+                groups[placement].append(demand)
         plan = Plan()
-        for text, group in groups.items():
-            placement = json.loads(text)
-            own = placement["nodeSelector"]
-            placement["nodeSelector"] = own | dict(cluster.node_selector)
-            if own.items() <= placement["nodeSelector"].items():  # otherwise the pods avoid the driver's nodes
-                self._plan_group(plan, placement, group, cluster)
+        for placement, group in groups.items():
+            self._plan_group(plan, json.loads(placement), group, cluster)
         return plan
 
     def _note_nodes(self, cluster: Cluster, claims: Iterable[Document]) -> None:
@@ -166,6 +164,14 @@ class Planner:
         """Returns whether a node admits such pods, or is new and may do so once it has started."""
         as_is, tolerant = {"spec": placement}, {"spec": {**placement, "tolerations": [{"operator": "Exists"}]}}
         return any(obstacle(tolerant if node["metadata"]["name"] in self._new_nodes else as_is, node) is None for node in nodes)
+
+
+def _on_our_nodes(text: str, cluster: Cluster) -> str | None:
+    """Returns a pod's placement with dra-plugin's nodeSelector added, or None if the pod avoids those nodes."""
+    placement = json.loads(text)
+    own = placement["nodeSelector"]
+    selector = own | dict(cluster.node_selector)
+    return json.dumps({**placement, "nodeSelector": selector}, sort_keys=True) if own.items() <= selector.items() else None
 
 
 def _explain_size(demand: Demand, gpu: Amount) -> str | None:
