@@ -2,39 +2,8 @@
 
 import pytest
 
-from vgpu_controller.preemption.policy import objects
-from vgpu_kube.cluster.kept import keep_metadata
 from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, request, share
-from vgpu_testkit.preemption.world import WHOLE, World
-
-REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
-NO_VICTIMS = "new: no node that it can use would have room without its pods of lower priority"
-PLAIN = {"nvidia.com/gpu": "1"}
-SPREAD = [{"whenUnsatisfiable": "DoNotSchedule", "topologyKey": "host", "maxSkew": 1}]
-
-
-def _term(app):
-    return {REQUIRED: [{"topologyKey": "host", "labelSelector": {"matchLabels": {"app": app}}}]}
-
-
-def _protect(world, app, *, allowed=0):
-    budget = {"metadata": {"namespace": "default", "name": app}, "spec": {"selector": {"matchLabels": {"app": app}}}}
-    budget["status"] = {"disruptionsAllowed": allowed}
-    world.put(world.inventory.disruption_budgets.note, objects.read_disruption_budget, budget)
-
-
-def _set_budget(world, memory):
-    namespace = {"metadata": {"name": "default", "labels": {"manager.nvidia.com/gpu-memory-budget": memory}}}
-    world.put(world.inventory.namespaces.note, keep_metadata, namespace)
-
-
-@pytest.fixture
-def two_nodes():
-    """Node a is the cheaper one."""
-    world = World("a", "b")
-    world.run("cheap", "a", 70)
-    world.run("costly", "b", 70, priority=10)
-    return world
+from vgpu_testkit.preemption.world import NO_VICTIMS, PLAIN, SPREAD, WHOLE, World, pod_term
 
 
 def test_one_large_pod_is_preempted_instead_of_several_small_ones():
@@ -82,7 +51,7 @@ def test_youngest_of_equal_pods_is_preempted():
 )
 def test_disruption_budget_is_violated_only_if_there_is_no_other_way(two_nodes, allowed, expected):
     for app, pods in allowed.items():
-        _protect(two_nodes, app, allowed=pods)
+        two_nodes.protect(app, disruptionsAllowed=pods)
     two_nodes.wait("new", share(40, 10))
 
     assert two_nodes.advance()[1:] == [expected]
@@ -122,7 +91,7 @@ def test_pods_that_only_hold_cpu_count_in_the_cost_but_are_left_to_the_scheduler
     "fields",
     [
         {"nodeSelector": {"host": "b"}},
-        {"affinity": {"podAntiAffinity": _term("neighbor")}},
+        {"affinity": {"podAntiAffinity": pod_term("neighbor")}},
         {"labels": {"app": "repelled"}},
         {"ports": [{"hostPort": 80}]},
         {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}], "rejected": 1},
@@ -130,7 +99,7 @@ def test_pods_that_only_hold_cpu_count_in_the_cost_but_are_left_to_the_scheduler
     ids=["selector", "own anti-affinity", "neighbor's anti-affinity", "port", "volume"],
 )
 def test_cheapest_node_is_skipped_if_the_pod_cannot_run_there(two_nodes, fields):
-    repelling = {"podAntiAffinity": _term("repelled")}
+    repelling = {"podAntiAffinity": pod_term("repelled")}
     two_nodes.run_without_gpu("neighbor", "a", priority=200, ports=[{"hostPort": 80}], affinity=repelling)
     on_b = {"nodeSelectorTerms": [{"matchExpressions": [{"key": "host", "operator": "In", "values": ["b"]}]}]}
     two_nodes.inventory.volume_names.note(("default", "data"), None, "disk")
@@ -155,7 +124,7 @@ def test_pod_that_the_waiting_one_must_run_beside_is_not_preempted():
     world = World("a")
     world.run("cache", "a", 35)
     world.run("other", "a", 35, priority=10)
-    world.wait("new", share(40, 10), affinity={"podAffinity": _term("cache")})
+    world.wait("new", share(40, 10), affinity={"podAffinity": pod_term("cache")})
 
     assert world.advance() == ["hold a for new", "delete other"]
 
@@ -215,11 +184,11 @@ def test_pods_of_equal_or_system_priority_are_not_preempted():
 
 
 def test_plain_pod_preempts_only_when_its_budget_has_room(two_nodes):
-    _set_budget(two_nodes, "200Gi")
+    two_nodes.set_budget("200Gi")
     two_nodes.wait("new", limits=PLAIN)
     assert two_nodes.advance() == ["new: it would exceed the GPU budget of its namespace"]
 
-    _set_budget(two_nodes, "230Gi")
+    two_nodes.set_budget("230Gi")
     two_nodes.wait("second", limits=PLAIN, priority=50)
 
     assert sorted(two_nodes.advance(2)) == [

@@ -14,13 +14,13 @@ from vgpu_state.units import GIB
 from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.documents import CLASSES
 from vgpu_testkit.kubectl.scheduling import claim_for, pod_for, published, request, share
+from vgpu_testkit.preemption.world import NIC_CLASS
 
 OURS = {"manager.nvidia.com/vgpu": "true"}
 STARTUP = {"key": "startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager", "effect": "NoSchedule"}
 WHOLE = request("gpu-manager")
 ON_A100 = share(8, 10, "device.attributes['manager.nvidia.com'].productName == 'NVIDIA A100'")
 DISTINCT = [{"distinctAttribute": "manager.nvidia.com/uuid"}]
-_NIC_CLASS = {"metadata": {"name": "nic"}, "spec": {"selectors": [{"cel": {"expression": "device.driver == 'dra.net'"}}]}}
 
 
 class World:
@@ -76,7 +76,7 @@ class World:
 
     def plan(self, after_s=5):
         """Returns the plan after this many seconds without a change."""
-        classes = {document["metadata"]["name"]: keep_class(document) for document in (*CLASSES, _NIC_CLASS)}
+        classes = {document["metadata"]["name"]: keep_class(document) for document in (*CLASSES, NIC_CLASS)}
         for step_s in (0, after_s):
             self.now += timedelta(seconds=step_s)
             cluster = Cluster(

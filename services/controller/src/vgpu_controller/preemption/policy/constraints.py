@@ -22,7 +22,6 @@ from vgpu_kube.scheduling.nodes import obstacle, selects_labels, selects_node
 
 _NO_ROOM = re.compile(r"(\d+) cannot allocate all claims")
 _ANY_HOLD = {"key": holds.KEY, "operator": "Exists"}
-_LOCAL_VOLUMES = {"name", "configMap", "downwardAPI", "emptyDir", "hostPath", "image", "nfs", "projected", "secret"}
 
 
 def count_rejected(pod: Document) -> int:
@@ -58,8 +57,7 @@ def allowed_nodes(demand: Demand, nodes: Iterable[Node], planned: Sequence[Pod],
 
 def confirmed_nodes(demand: Demand, nodes: Sequence[Node], inventory: Inventory) -> Sequence[Node] | None:
     """Returns those of the allowed nodes that the scheduler also allows, or None if that is unknown."""
-    volumes = demand.document["spec"].get("volumes") or ()
-    if not depends_on_pods(demand) and all(volume.keys() <= _LOCAL_VOLUMES for volume in volumes):
+    if not depends_on_pods(demand) and not demand.document["spec"]["volumes"]:
         return nodes
     pod = demand.pod
     roomy = [
@@ -112,7 +110,7 @@ def _selects(term: Document, owner: Pod, pod: Pod, namespaces: Mapping[str, Docu
 
 def _volume_affinities(demand: Demand, inventory: Inventory) -> Iterator[Document | None]:
     pod = demand.pod
-    for volume in demand.document["spec"].get("volumes") or ():
+    for volume in demand.document["spec"]["volumes"]:
         generated = f"{pod.name}-{volume['name']}" if "ephemeral" in volume else ""
         claim = fields.mapping(volume, "persistentVolumeClaim").get("claimName", generated)
         yield inventory.volume_affinities.of().get(inventory.volume_names.of(pod.namespace).get(claim, ""))

@@ -35,13 +35,15 @@ class Demand:
     @property
     def shape(self) -> str:
         """A text that is equal for pods that get the same decision, such as replicas."""
-        pod, message = self.pod, self.document["scheduled"].get("message")
+        pod, spec, message = self.pod, self.document["spec"], self.document["scheduled"].get("message")
         facts = (pod.namespace, pod.priority, pod.labels, pod.requests, pod.host_ports, message, self.obstacle)
-        return json.dumps([facts, self.document["spec"], list(self.specs.values())], default=str)
+        own_volumes = [pod.name for volume in spec["volumes"] if "ephemeral" in volume]
+        was_gated = budgets.read_unscheduled_pod(self.document).was_gated
+        return json.dumps([facts, own_volumes, was_gated, spec, list(self.specs.values())], default=str)
 
 
 def read_demand(pod: Pod, inventory: Inventory) -> Demand | None:
-    """Returns the pod's demand, or None if it does not wait for our GPUs, or one of its claims is missing."""
+    """Returns the pod's demand, or None if it does not wait for our GPUs, or one of its claims is missing or unreadable."""
     document, stored = pod.document or {}, inventory.claims.of(pod.namespace)
     names = fields.claim_names(document).values()
     claims = {name: stored[name] for name in names if name and name in stored}
@@ -55,7 +57,10 @@ def read_demand(pod: Pod, inventory: Inventory) -> Demand | None:
         specs[pod.uid] = extended_claim(document, classes.values())
     gpus = Catalog(classes.get, inventory.hardware)
     class_selectors = {name: selectors_of(device_class["spec"]) for name, device_class in classes.items()}
-    parsed = [read_claim(spec, gpus.read_requests(spec), class_selectors) for spec in specs.values()]
+    try:
+        parsed = [read_claim(spec, gpus.read_requests(spec), class_selectors) for spec in specs.values()]
+    except MalformedInput:  # the API server accepts longer numbers than we do, and no device has that much
+        return None
     requests = [request for claim in parsed for alternatives in claim for request in alternatives]
     if all(request.asked.kind is Kind.OTHER or request.asked.device_class not in classes for request in requests):
         return None

@@ -25,9 +25,10 @@ REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 _Value = TypeVar("_Value")
 _METADATA = ("namespace", "name", "uid", "resourceVersion", "generation", "labels")
 _SPEC = (
-    *("affinity", "nodeSelector", "tolerations", "topologySpreadConstraints", "volumes", "resourceClaims"),
+    *("affinity", "nodeSelector", "tolerations", "topologySpreadConstraints", "resourceClaims"),
     *("preemptionPolicy", "schedulerName", "schedulingGates", "schedulingGroup", "workloadRef"),
 )
+_LOCAL_VOLUMES = {"name", "configMap", "downwardAPI", "emptyDir", "hostPath", "image", "nfs", "projected", "secret"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -133,6 +134,8 @@ def _shared(entries: tuple[tuple[str, _Value], ...]) -> Mapping[str, _Value]:
 
 def _waiting_document(pod: Document) -> Document:
     spec = {field: pod["spec"][field] for field in _SPEC if field in pod["spec"]}
+    # Local volumes exclude no node, and the random name of the token's volume would make all replicas differ.
+    spec["volumes"] = [volume for volume in fields.sequence(pod, "spec", "volumes") if not volume.keys() <= _LOCAL_VOLUMES]
     for field in ("initContainers", "containers"):
         containers = fields.sequence(pod, "spec", field)
         spec[field] = [{key: container.get(key) for key in ("resources", "restartPolicy")} for container in containers]
