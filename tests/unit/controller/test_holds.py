@@ -4,8 +4,8 @@ import pytest
 
 from vgpu_kube.budgets import read_unscheduled_pod
 from vgpu_kube.scheduling import holds
-from vgpu_testkit.kubectl.scheduling import share
-from vgpu_testkit.preemption.world import WHOLE, World
+from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, share
+from vgpu_testkit.preemption.world import NO_VICTIMS, WHOLE, World
 
 
 @pytest.fixture
@@ -188,3 +188,106 @@ def test_endless_pods_of_high_priority_leave_the_node_open_half_of_the_time():
             held_s += 5 * bool(world.inventory.holds)
 
     assert 1500 < held_s < 1900
+
+
+def test_victims_are_deleted_only_after_the_scheduler_has_seen_the_hold(two_nodes):
+    two_nodes.wait("new", WHOLE)
+
+    assert two_nodes.advance(0.25, every_s=0.125) == ["hold a for new"]
+    assert two_nodes.advance(0.5, every_s=0.125) == ["delete cheap"]
+
+
+def test_pod_that_also_lacks_cpu_is_retried_only_after_the_scheduler_has_seen_the_free_gpu():
+    world = World("a")
+    world.run("old", "a")
+    world.run_without_gpu("busy", "a", cpu=14)
+    world.wait("new", WHOLE, cpu=8)
+    assert world.advance(1, every_s=0.125) == ["hold a for new", "delete old"]
+
+    world.remove("old")
+
+    assert (world.advance(0.25, every_s=0.125), world.advance(0.125)) == ([], ["hold a for new"])
+
+
+def test_pod_that_lacks_only_cpu_tolerates_an_existing_hold_at_once():
+    world = World("a", gpus=2)
+    world.run("old", "a")
+    world.run_without_gpu("busy", "a", cpu=14)
+    world.wait("n1", share(40, 10, f"{ATTRIBUTES}.minor == 0"))
+    world.wait("n2", WHOLE, cpu=8)
+
+    assert world.advance(0.5) == ["hold a for n1", "hold a for n2"]
+    assert [toleration["effect"] for toleration in holds.tolerations(world.pods["n2"])] == ["NoSchedule"]
+
+
+def test_hold_stays_while_the_scheduler_binds_its_pod(world):
+    world.remove("old")
+    world.allocate("new", "a", 40)
+
+    assert world.advance(10, every_s=1) == []
+    assert list(world.inventory.holds) == ["a"]
+
+
+def test_hold_stays_while_only_the_freed_gpu_of_several_is_tainted(four_gpus):
+    four_gpus.change_pod("a1", "spec", priority=200)
+    four_gpus.wait("new", WHOLE)
+    assert four_gpus.advance() == ["hold a for new", "delete a0"]
+
+    four_gpus.remove("a0")
+    four_gpus.publish("a", gpus=2, tainted=[0])
+
+    assert four_gpus.advance(10, every_s=1) == []
+
+
+def test_pod_of_default_priority_keeps_its_hold_when_the_last_pod_of_lower_priority_is_gone():
+    world = World("a")
+    world.run("old", "a", priority=-1)
+    world.wait("new", WHOLE, priority=0)
+    assert world.advance() == ["hold a for new", "delete old"]
+
+    world.remove("old")
+
+    assert world.advance(3) == []
+
+
+def test_hold_returns_for_the_victim_although_another_pod_terminates_for_longer():
+    world = World("a")
+    world.run("old", "a", terminationGracePeriodSeconds=1000)
+    world.run_without_gpu("unrelated", "a", terminationGracePeriodSeconds=3600)
+    world.terminate("unrelated")
+    world.wait("new", WHOLE)
+    assert world.advance(920, every_s=20)[:3] == ["hold a for new", "delete old", "release a"]
+
+    assert world.advance(80, every_s=20) == ["hold a for new"]
+
+
+def test_pod_gets_no_fourth_hold(two_nodes):
+    two_nodes.wait("new", WHOLE, tolerations=[{"key": holds.KEY, "value": value} for value in "xyz"])
+
+    assert two_nodes.advance() == ["new: it was not scheduled after 3 attempts; recreate it to retry"]
+
+
+def test_another_victim_is_chosen_if_the_api_server_denies_a_deletion(four_gpus):
+    four_gpus.undeletable.add("a0")
+    four_gpus.wait("new", WHOLE)
+
+    assert four_gpus.advance(2) == ["hold a for new", "denied a0", "delete a1"]
+
+
+def test_pod_without_a_chance_is_retried_at_doubling_intervals(two_nodes):
+    two_nodes.set_budget("1Gi")
+    two_nodes.wait("new", WHOLE)
+    two_nodes.advance(8)
+
+    two_nodes.set_budget("1Ti")
+
+    assert (two_nodes.advance(7), two_nodes.advance(0.5)) == ([], ["hold a for new"])
+
+
+def test_pod_is_retried_and_told_the_new_reason_as_soon_as_the_scheduler_rejects_more_nodes(two_nodes):
+    two_nodes.wait("new", WHOLE, cpu=17, rejected=0)
+    assert two_nodes.advance(8) == ["new: the scheduler reports another obstacle than a lack of GPUs"]
+
+    two_nodes.wait("new", WHOLE, cpu=17)
+
+    assert two_nodes.advance(0.5) == [NO_VICTIMS]
