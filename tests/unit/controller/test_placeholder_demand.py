@@ -109,8 +109,8 @@ def test_placeholder_has_the_required_node_affinity_and_the_memory_of_its_pod():
 @pytest.mark.parametrize(("wanted", "expected"), [(WHOLE, [1, 1]), (share(8, 10), [1])])
 def test_pods_are_packed_together_whether_or_not_they_select_the_label_of_the_driver(wanted, expected):
     world = World()
-    world.add(wanted)
-    world.add(wanted, nodeSelector=OURS)
+    world.add(wanted, nodeSelector={"pool": "a"})
+    world.add(wanted, nodeSelector=OURS | {"pool": "a"})
 
     assert world.gpus() == expected
 
@@ -127,7 +127,7 @@ def test_pod_that_selects_only_the_label_of_the_driver_gets_a_node():
     [
         (share(8, 50), [1]),
         (request("vgpu-manager", capacity={"requests": {"memory": "8Gi"}}), [1, 1]),
-        (WHOLE, [1, 1, 1, 1]),
+        (request("gpu-manager", capacity={"requests": {"memory": "8Gi"}}), [1, 1, 1, 1]),
     ],
 )
 def test_shares_fill_the_oversubscribed_compute_of_a_gpu(wanted, expected):

@@ -4,7 +4,7 @@ import pytest
 
 from vgpu_testkit.kubectl.scheduling import claim_for, request, share
 from vgpu_testkit.messages import Mentions
-from vgpu_testkit.preemption.world import WHOLE, World
+from vgpu_testkit.preemption.world import PLAIN, WHOLE, World
 
 ON_A = ["hold a for new", "delete cheap"]
 OVER_BUDGET = ["new: it would exceed the GPU budget of its namespace"]
@@ -78,6 +78,15 @@ def test_pod_with_an_unsupported_claim_is_told_so(two_nodes, change, reason):
 
 def test_pod_preempts_for_the_implicit_resource_name_of_a_class(two_nodes):
     two_nodes.wait("new", limits={"deviceclass.resource.kubernetes.io/gpu-manager": "1"})
+
+    assert two_nodes.advance() == ON_A
+
+
+def test_plain_pod_that_the_scheduler_is_binding_preempts_none(two_nodes):
+    two_nodes.add_node("c")
+    two_nodes.wait("plain", limits=PLAIN, priority=500)
+    two_nodes.allocate("generated", "c", users=["plain"])
+    two_nodes.wait("new", WHOLE)
 
     assert two_nodes.advance() == ON_A
 
