@@ -137,3 +137,18 @@ def test_missing_permission_is_a_note(terminal: Terminal) -> None:
     terminal.objects["deployments"] = None
 
     assert [(finding["verdict"], finding["said"]) for finding in findings(terminal)] == [("note", Mentions("lack permission"))]
+
+
+def test_each_old_scheduler_is_named_with_only_its_own_pods() -> None:
+    stopped = deployment("stopped", f"{UPSTREAM}:v1.30.14", replicas=0)
+    batch = deployment("batch", "volcanosh/vc-scheduler:v1.15.1")
+
+    assert notes(stopped, batch, **{"team-volcano": ["default/job"], "custom": ["default/another"]}) == [
+        Mentions("tools/batch", "use it: default/job"),
+        Mentions("scheduler custom", "use it: default/another"),
+    ]
+
+
+@pytest.mark.parametrize("version", ["v1.36.2", "unknown"])
+def test_cluster_that_may_have_shared_counters_needs_a_scheduler_that_handles_them(version: str) -> None:
+    assert notes(deployment("second", f"{UPSTREAM}:v1.36.1"), version=version) == [Mentions(TWICE)]
