@@ -2,16 +2,27 @@
 
 from __future__ import annotations
 
+import json
+
+import pytest
+
 from vgpu_dra.rules import PublishRules
 from vgpu_kube.scheduling.allocator import Usage
 from vgpu_kube.scheduling.claims import read_allocations
 from vgpu_kube.scheduling.devices import read_devices
-from vgpu_kubectl.features.resize.policy.capacity import no_room_to_attach, no_room_to_resize, read_free
+from vgpu_kubectl.features.resize.policy.capacity import (
+    allocations_in,
+    check_supported,
+    no_room_to_attach,
+    no_room_to_resize,
+    read_free,
+)
 from vgpu_kubectl.features.resize.policy.size import MINIMUM, Size
 from vgpu_kubectl.features.resize.policy.target import Share
 from vgpu_kubectl.model.requests import DEFAULT_CLASSES, DeviceClassIndex
+from vgpu_kubectl.transport.errors import Rejected
 from vgpu_state.claims import DeviceKind
-from vgpu_testkit.kubectl.documents import claim
+from vgpu_testkit.kubectl.documents import claim, share_device, slice_of
 from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, l4, published
 from vgpu_testkit.messages import Mentions
 
@@ -47,3 +58,34 @@ def test_retired_shares_can_grow_but_not_be_attached() -> None:
 
     assert free[0] == Size(23034 << 20, 100)
     assert no_room_to_attach("node-a", 1, MINIMUM, {1: free[1]}) == Mentions("taint", "retired-kind")
+
+
+def test_only_the_allocations_of_the_targets_node_count() -> None:
+    claims = [claim("own", device="vgpu-1"), claim("elsewhere", node="node-b", device="vgpu-2")]
+
+    allocations = allocations_in("node-a", json.dumps({"items": claims}).encode())
+
+    assert [allocation.device.device for allocation in allocations] == ["vgpu-1"]
+
+
+def test_devices_of_another_driver_are_ignored() -> None:
+    foreign = slice_of("node-a", share_device(7))
+    foreign["spec"]["driver"] = "gpu.example.com"
+
+    check_supported("node-a", [foreign])
+    assert read_free((), read_devices([foreign])["node-a"], Usage(()), DEFAULT_CLASSES) == {}
+
+
+def test_only_shares_without_the_attribute_show_that_a_node_cannot_resize() -> None:
+    check_supported("node-a", [slice_of("node-a", {"name": "gpu-0", "attributes": {}})])
+
+    with pytest.raises(Rejected, match="cannot change running containers"):
+        check_supported("node-a", [slice_of("node-a", share_device(0))])
+
+
+@pytest.mark.parametrize(
+    ("cores", "free", "is_blamed"),
+    [(100, None, True), (100, Size(1 << 30, 0), True), (100, Size(0, 100), False), (99, Size(1 << 30, 0), False)],
+)
+def test_own_claim_is_blamed_only_if_it_leaves_no_compute(cores: int, free: Size | None, is_blamed: bool) -> None:
+    assert ("own claim" in no_room_to_resize(Share(gpu=0, own=Size(1 << 30, cores)), MINIMUM, free)) is is_blamed

@@ -50,6 +50,28 @@ def test_companion_inherits_scheduling_but_not_labels_or_root() -> None:
     assert companion["spec"]["containers"][0]["image"] == "jupyter:1"
 
 
+def test_companion_runs_as_the_target_without_privileges_or_an_api_token() -> None:
+    pod = notebook()
+    pod["spec"]["securityContext"] = {"runAsUser": 1000}
+
+    spec = plan_companion("more", Target(pod=pod, container="main"), image="busybox:1")["spec"]
+
+    (container,) = spec["containers"]
+    assert (container["image"], spec["automountServiceAccountToken"], spec["enableServiceLinks"]) == ("busybox:1", False, False)
+    assert spec["securityContext"] == {"runAsNonRoot": True, "runAsUser": 1000, "seccompProfile": {"type": "RuntimeDefault"}}
+    assert container["securityContext"] == {
+        "readOnlyRootFilesystem": True,
+        "allowPrivilegeEscalation": False,
+        "capabilities": {"drop": ["ALL"]},
+    }
+
+
+def test_target_is_the_controller_of_its_companion() -> None:
+    (owner,) = plan_companion("more", Target(pod=notebook(), container="main"))["metadata"]["ownerReferences"]
+
+    assert (owner["name"], owner["controller"]) == ("notebook", True)
+
+
 @pytest.mark.parametrize(
     ("rule", "expected"),
     [
@@ -60,7 +82,7 @@ def test_companion_inherits_scheduling_but_not_labels_or_root() -> None:
     ],
 )
 def test_companion_meets_limit_ranges(rule: Object, expected: list[str]) -> None:
-    ranges = [{"spec": {"limits": [{"type": "Container", **rule}]}}]
+    ranges = [{"spec": {"limits": [{"type": "Container", **rule}, {"type": "Pod"}]}}]
 
     (container,) = plan_companion("more", Target(pod=notebook(), container="main"), limit_ranges=ranges)["spec"]["containers"]
 

@@ -27,12 +27,22 @@ def _warning(reason: str, message: str) -> Object:
     ("companion", "elapsed_s"),
     [
         (_unschedulable(_FULL), 3),
+        ({"spec": {}, "status": {}}, 60),
         (_unschedulable("Insufficient cpu", nominatedNodeName="node-a"), 60),
         (_unschedulable('could not find ResourceClaim "default/more"'), 60),
     ],
 )
 def test_scheduler_gets_time_to_retry(companion: Object, elapsed_s: int) -> None:
     assert describe_wait(companion, [], elapsed_s=elapsed_s, no_room="full").startswith("waiting for the scheduler")
+
+
+@pytest.mark.parametrize(("message", "shown"), [("1 Too many pods", ": 1 Too many pods"), (_FULL, ""), ("", "")])
+def test_schedulers_message_is_shown_unless_it_is_about_claims(message: str, shown: str) -> None:
+    assert describe_wait(_unschedulable(message), [], elapsed_s=0, no_room="full") == f"waiting for the scheduler{shown}"
+
+
+def test_scheduling_failure_is_not_shown_once_the_companion_has_a_node() -> None:
+    assert _FULL not in describe_wait(_BOUND, [_warning("FailedScheduling", _FULL)], elapsed_s=60, no_room="full")
 
 
 def test_transient_prepare_error_is_shown_and_awaited() -> None:
@@ -61,6 +71,10 @@ def test_sandbox_proves_prepare_even_if_the_image_fails(status: str, expected: b
     conditions = [{"type": "PodReadyToStartContainers", "status": status}]
 
     assert is_prepared({"status": {"phase": "Pending", "conditions": conditions}}) is expected
+
+
+def test_running_companion_is_prepared_without_the_sandbox_condition() -> None:
+    assert is_prepared({"status": {"phase": "Running"}})
 
 
 def test_events_are_matched_by_the_whole_claim_name() -> None:
