@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from argparse import ArgumentTypeError
+
 import pytest
 
 from vgpu_kubectl.features.selftest import offers
@@ -121,6 +123,51 @@ def test_a_pod_with_an_extended_resource_runs_like_device_plugin_and_has_no_clai
         "requests": {"cpu": "100m", "memory": "256Mi", "nvidia.com/gpu": "1"},
         "limits": {"cpu": "1", "memory": "2Gi", "nvidia.com/gpu": "1"},
     }
+
+
+def test_pod_with_a_share_keeps_its_claim() -> None:
+    pod, scope = manifests.plan_pod(_INSTALLED, None, claim="c", limit_bytes=_LIMIT), Scope(kind="share")
+
+    spec = policy_kinds.adapt_pod(pod, _INSTALLED, scope, policy_kinds.plan_trials(scope, 60))
+
+    assert ("resourceClaims" in spec, spec["containers"][0]["resources"]["claims"]) == (True, [{"name": "gpu"}])
+
+
+def test_pod_with_an_extended_resource_needs_no_runtime_class() -> None:
+    installed, scope = {"containers": _INSTALLED["containers"]}, Scope(kind="nvidia.com/gpu")
+    pod = manifests.plan_pod(installed, None, claim="c", limit_bytes=_LIMIT)
+
+    assert "runtimeClassName" not in policy_kinds.adapt_pod(pod, installed, scope, policy_kinds.plan_trials(scope, 60))
+
+
+def test_claim_selects_a_placement_and_configures_its_strategy() -> None:
+    planned = manifests.plan_claim({"metadata": {"name": "test", "uid": "7"}}, _LIMIT)
+
+    dynamic = policy_kinds.adapt_claim(planned, Scope(kind="mig", is_dynamic=True))["spec"]["devices"]
+    sliced = policy_kinds.adapt_claim(planned, Scope(kind="gpu", strategy="time-slice"))["spec"]["devices"]
+
+    assert dynamic["requests"][0]["exactly"]["selectors"] == [
+        {"cel": {"expression": "device.attributes['manager.nvidia.com'].uuid == ''"}}
+    ]
+    assert sliced["config"][0]["opaque"]["parameters"]["sharing"]["timeSlicingConfig"] == {"interval": "Long"}
+
+
+@pytest.mark.parametrize(("kind", "duration_s"), [("share", 90), ("memory-only", 0)])
+def test_compute_trials_are_planned_only_for_a_share_with_a_compute_limit(kind: str, duration_s: int) -> None:
+    assert policy_kinds.compute_duration_s(policy_kinds.plan_trials(Scope(kind=kind, has_compute=True), 60)) == duration_s
+
+
+def test_kind_is_a_class_or_an_extended_resource() -> None:
+    assert [policy_kinds.parse_kind(kind) for kind in ("mig", "nvidia.com/gpu")] == ["mig", "nvidia.com/gpu"]
+    with pytest.raises(ArgumentTypeError, match="is not a valid kind"):
+        policy_kinds.parse_kind("vgpu")
+
+
+def test_devices_of_another_driver_are_not_tested() -> None:
+    foreign = slice_of("node-a", _GPU)
+    foreign["spec"]["driver"] = "gpu.nvidia.com"
+
+    assert policy_kinds.published([foreign, slice_of("node-a", _MIG)]) == ["mig"]
 
 
 def test_the_allocated_device_is_found_on_its_own_node() -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from vgpu_kubectl.features.selftest.policy.verdicts.compute import validate_compute
-from vgpu_kubectl.features.selftest.policy.verdicts.device import validate_device
+from vgpu_kubectl.features.selftest.policy.verdicts.device import validate_device, validate_strategy
 from vgpu_kubectl.features.selftest.policy.verdicts.driver_limit import validate_driver_limit
 from vgpu_state.files.selftest_log import decode_results
 from vgpu_state.files.selftest_trials import (
@@ -22,6 +22,7 @@ from vgpu_state.files.selftest_trials import (
     decode_trials,
     encode_trial,
 )
+from vgpu_testkit.messages import Mentions
 
 _MIB = 1 << 20
 _NAMES = {"cuLaunchKernel": "compute", "cuLaunchKernelEx": "compute-ex", "cuGraphLaunch": "compute-graph"}
@@ -52,9 +53,13 @@ def _verdict(function: str, percent: int, **changes: Any) -> tuple[str, str]:
         ("cuLaunchKernel", 46, "warn", "compute-loose: affects all programs"),
         ("cuLaunchKernel", 88, "warn", "compute-loose"),
         ("cuLaunchKernel", 98, "fail", "98 %"),
+        ("cuLaunchKernel", 93, "fail", "93 %"),
+        ("cuLaunchKernelEx", 14, "fail", "expected 15 to 45 %"),
         ("cuLaunchKernelEx", 59, "warn", "compute-loose"),
         ("cuLaunchKernelEx", 103, "fail", "Triton"),
         ("cuGraphLaunch", 34, "pass", "the last of 300 graphs ran at 34 %"),
+        ("cuGraphLaunch", 14, "fail", "expected 15 to 45 %"),
+        ("cuGraphLaunch", 93, "warn", "vLLM"),
         ("cuGraphLaunch", 100, "warn", "vLLM"),
     ],
 )
@@ -85,6 +90,14 @@ def test_a_trial_that_dies_is_explained_by_its_own_output() -> None:
     assert [check.message for check in checks[:3]] == ["exited; last output: one", "exited", "exited; last output: three"]
 
 
+def test_silent_trial_is_not_explained_by_the_output_of_an_earlier_one() -> None:
+    first, second, third = (encode_trial(LaunchResult(function=function, error="exited")) for function in _NAMES)
+
+    checks = list(validate_compute(f"{first}two\n{second}{third}"))
+
+    assert [check.message for check in checks[:3]] == ["exited", "exited; last output: two", "exited"]
+
+
 def test_overhead_is_reported_whatever_its_size() -> None:
     bare = OverheadResult(lookup="bypass", launch_ns=1400, plain_ns=1800)
     hooked = OverheadResult(lookup="cuGetProcAddress", launch_ns=1900, plain_ns=30_000_000)
@@ -95,6 +108,29 @@ def test_overhead_is_reported_whatever_its_size() -> None:
         "pass",
         "the library changes the time per call: launch 1.4 to 1.9 µs, allocate and free 1.8 to 30000.0 µs",
     )
+
+
+@pytest.mark.parametrize("lookup", ["bypass", "cuGetProcAddress"])
+def test_overhead_fails_without_one_of_its_two_measurements(lookup: str) -> None:
+    *_, check = validate_compute(encode_trial(OverheadResult(lookup=lookup, launch_ns=1400)))
+
+    assert (check.name, check.result) == ("overhead", "fail")
+
+
+def test_device_probe_without_output_is_not_taken_for_an_old_image() -> None:
+    (check,) = validate_device("", "gpu", device=None, node=None)
+
+    assert (check.result, check.message) == ("fail", "the probe stopped responding")
+
+
+def test_simulated_device_is_not_taken_for_a_real_one() -> None:
+    check = next(validate_device(encode_trial(replace(_INSTANCE, gpu="Simulated T4")), "gpu", device=None, node=None))
+
+    assert check.message == Mentions("no real GPU")
+
+
+def test_time_slice_is_skipped_if_the_image_does_not_read_it() -> None:
+    assert validate_strategy(encode_trial(_INSTANCE), "time-slice").result == "skip"
 
 
 @pytest.mark.parametrize(
@@ -137,6 +173,7 @@ def test_an_mps_replica_gets_no_more_than_its_part(largest_mib: int, replicas: s
         (2048, {}, "pass", "dmem.max has 2048 MiB, and the driver reports the same"),
         (4096, {}, "fail", "has 4096 MiB, expected 2048 MiB"),
         (2048, {"charged_bytes": 0}, "fail", "dmem.current rose by 0 MiB"),
+        (2048, {"charged_bytes": 0, "is_first_allowed": False}, "pass", "reports the same"),
         (2048, {"total_bytes": 0, "error": "the CUDA process exited"}, "fail", "does not work"),
     ],
 )
@@ -149,6 +186,15 @@ def test_the_cgroup_must_agree_with_the_share_and_the_driver(
     check = next(validate_driver_limit(CgroupResult(limit_bytes=limit_mib * _MIB), [plain], 2048 * _MIB))
 
     assert (check.name, check.result, fact in check.message) == ("driver-limit", result, True)
+
+
+def test_each_bypassed_route_is_checked_with_its_own_trial() -> None:
+    routes = ["plain", "vmm", "pool", "graph"]
+    results = [RouteResult(route=route, lookup="bypass", error=f"{route} failed") for route in routes]
+
+    _, *checks, _ = validate_driver_limit(CgroupResult(limit_bytes=_MIB), results, _MIB)
+
+    assert [check.message for check in checks] == ["plain failed", "vmm failed", "pool failed", "graph failed"]
 
 
 @pytest.mark.parametrize(("file", "mount", "result"), [(False, False, "pass"), (False, True, "warn"), (True, True, "fail")])
