@@ -54,9 +54,8 @@ class StepChooser:
         return min(self._possible(), key=lambda step: (step.add != ZERO, max(self._count_after(step), enough)), default=None)
 
     def limit_after(self, step: Step) -> Size:
-        return self.share.limit_with(
-            [*(extension.size for extension in self.share.extensions if extension not in step.remove), step.add]
-        )
+        kept = set(self.share.extensions).difference(step.remove)
+        return self.share.limit_with([*(extension.size for extension in kept), step.add])
 
     def closest(self) -> tuple[RequestedTotals, Step] | None:
         """Returns the largest growth towards the wanted totals that the known room allows."""

@@ -54,10 +54,10 @@ def smaller_sizes(share: Share) -> list[Size]:
     )
 
 
-def _subsets(extensions: Sequence[Extension]) -> Iterator[tuple[Extension, ...]]:
+def _subsets(extensions: Sequence[Extension]) -> Iterator[set[Extension]]:
     """Yields the subsets to keep. Extensions beyond the first few are kept or deleted together, which bounds the search."""
     groups: list[Sequence[Extension]] = [[extension] for extension in extensions[:_MAX_CHOICES]]
     if rest := extensions[_MAX_CHOICES:]:
         groups.append(rest)
     for chosen in product((True, False), repeat=len(groups)):
-        yield tuple(chain.from_iterable(compress(groups, chosen)))
+        yield set(chain.from_iterable(compress(groups, chosen)))
