@@ -37,8 +37,8 @@ from vgpu_testkit.host.tmpfs import mounted_tmpfs
 _HERE = Path(__file__).parent
 _RELEASE = os.environ.get("K8S") or DEFAULT_RELEASE
 
-# 1.38 adds the feature gate DRAPreemption, and locks DRAPartitionableDevices.
-collect_ignore = ["test_preemption.py" if _RELEASE < "1.38" else "test_without_counters.py"]
+# 1.38 adds the feature gate DRAPreemption and prefixed capacity names, and locks DRAPartitionableDevices.
+collect_ignore = ["test_preemption.py", "test_prefixed_capacity.py"] if _RELEASE < "1.38" else ["test_without_counters.py"]
 
 # With `--dist loadgroup`, each of the four processes runs one group in this order, so a module follows the same modules in every
 # run. The groups take about equally long. A module that discards the shared installation follows those that keep it.
