@@ -123,6 +123,13 @@ def test_size_that_leaves_too_little_for_an_extension_is_rounded_up(share, gib, 
     assert str(_no_room(share, gib, cores)).splitlines()[1].endswith(f"`{flags}`")
 
 
+@pytest.mark.parametrize(("extensions", "advised"), [(7, _size(6, 1)), (8, None)])
+def test_closest_size_is_not_advised_if_replacing_an_extension_exceeds_the_budget(extensions, advised):
+    error = _no_room(_share(*[1] * extensions), 30, obstacles=(BUDGET,))
+
+    assert (error.advised and error.advised.size) == advised
+
+
 def test_tainted_gpu_gets_no_advice_to_resize_twice():
     message = str(_no_room(_share(4), 6, free=Unavailable(0, 0, "it has a taint")))
 
