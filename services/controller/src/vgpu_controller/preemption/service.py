@@ -14,7 +14,7 @@ from prometheus_client import CollectorRegistry, Counter
 
 from vgpu_controller.preemption import writes
 from vgpu_controller.preemption.policy import objects
-from vgpu_controller.preemption.policy.choice import Refusal
+from vgpu_controller.preemption.policy.choice import NoPreemption
 from vgpu_controller.preemption.policy.inventory import Inventory, read_published
 from vgpu_controller.preemption.policy.objects import Pod
 from vgpu_controller.preemption.policy.planner import Explain, Hold, Planner, Preempt, Release, Step
@@ -158,8 +158,10 @@ class _Term:
 
     async def _back_off(self, step: Step, failure: Exception) -> None:
         if isinstance(step, Hold) and isinstance(failure, ApiRejected):
-            refusal = Refusal("the API server denies the controller a change of the pod or its node; see the controller's log")
-            for explanation in self._planner.plan_refusal(step.pod, refusal):
+            decision = NoPreemption(
+                "the API server denies the controller a change of the pod or its node; see the controller's log"
+            )
+            for explanation in self._planner.plan_retry(step.pod, decision):
                 await self._apply(explanation)
         else:
             await asyncio.sleep(_RETRY_S)

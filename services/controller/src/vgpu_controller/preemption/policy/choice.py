@@ -14,31 +14,31 @@ _MAX_PLANS = 10  # Only this many of the nodes on which preemption helps are com
 
 
 @dataclass(frozen=True, slots=True)
-class Refusal:
+class NoPreemption:
     """Why a pod preempts no other. `awaits_hold`: that may change when a hold ends."""
 
     reason: str
     awaits_hold: bool = False
 
 
-_NO_VICTIMS = Refusal("no node that it can use would have room without its pods of lower priority")
-_UNKNOWN_RULES = Refusal(
+_NO_VICTIMS = NoPreemption("no node that it can use would have room without its pods of lower priority")
+_UNKNOWN_RULES = NoPreemption(
     "its volumes, pod affinity or topology spread constraints exclude some nodes, and the scheduler does not say which; select "
     "the suitable nodes with a nodeSelector"
 )
-_OTHER_CAUSE = Refusal("the scheduler reports another obstacle than a lack of GPUs", awaits_hold=True)
-_OVER_BUDGET = Refusal("it would exceed the GPU budget of its namespace")
-_BEHIND_OTHERS = Refusal("it waits until the preemption of other pods is complete", awaits_hold=True)
+_OTHER_CAUSE = NoPreemption("the scheduler reports another obstacle than a lack of GPUs", awaits_hold=True)
+_OVER_BUDGET = NoPreemption("it would exceed the GPU budget of its namespace")
+_BEHIND_OTHERS = NoPreemption("it waits until the preemption of other pods is complete", awaits_hold=True)
 
 
-def choose(demand: Demand, situation: Situation, may_hold: Callable[[str], bool]) -> Plan | Refusal:
+def choose(demand: Demand, situation: Situation, may_hold: Callable[[str], bool]) -> Plan | NoPreemption:
     """Returns the cheapest plan on a node for which `may_hold` is true. A plan without victims can be on any node."""
     inventory = situation.inventory
-    if refusal := _refuse(demand, situation):
-        return refusal
+    if decision := _rule_out(demand, situation):
+        return decision
     allowed = constraints.allowed_nodes(demand, inventory.nodes.values(), situation.planned_pods(), inventory)
     if (nodes := constraints.confirmed_nodes(demand, allowed, inventory)) is None:
-        return Refusal(_UNKNOWN_RULES.reason, awaits_hold=bool(inventory.holds))
+        return NoPreemption(_UNKNOWN_RULES.reason, awaits_hold=bool(inventory.holds))
     searches = [NodeSearch(demand, node, situation) for node in nodes if node.slices]
     # The scheduler has tried the other nodes as they are.
     changing = (search for search in searches if search.leaving or search.node.name in (*inventory.holds, *inventory.freed))
@@ -60,13 +60,13 @@ def plan_on(demand: Demand, node: Node, situation: Situation) -> Plan | None:
     return search.plan_victims() if is_allowed and not exceeds_budget(demand, others, situation.inventory) else None
 
 
-def _refuse(demand: Demand, situation: Situation) -> Refusal | None:
+def _rule_out(demand: Demand, situation: Situation) -> NoPreemption | None:
     """Returns a reason that applies to all nodes."""
     inventory, others = situation.inventory, [plan.demand for plan in situation.open_plans()]
     if demand.obstacle:
-        return Refusal(demand.obstacle)
+        return NoPreemption(demand.obstacle)
     if not inventory.has_gpu_pods_below(demand.pod.priority):
-        return Refusal("no GPU pod has a lower priority")
+        return NoPreemption("no GPU pod has a lower priority")
     if not constraints.count_rejected(demand.document) and not inventory.holds:
         return _OTHER_CAUSE
     if _interferes(demand, others):

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from vgpu_controller.preemption.policy import choice, constraints
-from vgpu_controller.preemption.policy.choice import Refusal
+from vgpu_controller.preemption.policy.choice import NoPreemption
 from vgpu_controller.preemption.policy.demands import Demand, read_demand
 from vgpu_controller.preemption.policy.inventory import Inventory
 from vgpu_controller.preemption.policy.objects import Pod
@@ -24,7 +24,7 @@ _RESUME_S = 60.0  # a pod that has lost its hold takes a new one this long befor
 _FIRST_RETRY_S, _LAST_RETRY_S = 1.0, 30.0
 _REPEAT_S = 1800.0  # Events expire after an hour
 _MAX_REST_S = 120.0
-_MAX_REFUSALS = 20  # in one round, so that pods without a chance do not delay the holds
+_MAX_DECLINED = 20  # in one round, so that pods without a chance do not delay the holds
 _AWAITING = "it waits for pods that are already terminating"
 _EXHAUSTED = f"it was not scheduled after {holds.MAX_ATTEMPTS} attempts; recreate it to retry"
 
@@ -114,11 +114,11 @@ class Planner:
                 yield Release(node)
         situation = Situation(inventory=inventory, now_s=now_s, protected=self._protected)
         members: dict[str, int] = {}  # by node, the highest priority of the pods that need its hold
-        refusals: dict[str, Refusal] = {}
+        declined: dict[str, NoPreemption] = {}
         for uid in self._queue(now_s):
             situation.now_s = self._clock()
             if pod := inventory.waiting.get(uid):
-                yield from self._plan_pod(pod, situation, members, refusals)
+                yield from self._plan_pod(pod, situation, members, declined)
                 yield None
         yield from (Release(node) for node in list(inventory.holds) if node not in members)
 
@@ -138,12 +138,12 @@ class Planner:
             if progress.awaits_hold:
                 progress.retry_s, progress.delay_s = 0.0, _FIRST_RETRY_S
 
-    def plan_refusal(self, pod: Pod, refusal: Refusal) -> Iterator[Explain]:
+    def plan_retry(self, pod: Pod, decision: NoPreemption) -> Iterator[Explain]:
         """Postpones the pod, and yields the reason unless its owner knows it."""
         progress = self._progress[pod.uid]
-        progress.retry_s, progress.awaits_hold = self._clock() + progress.delay_s, refusal.awaits_hold
+        progress.retry_s, progress.awaits_hold = self._clock() + progress.delay_s, decision.awaits_hold
         progress.delay_s = min(2 * progress.delay_s, _LAST_RETRY_S)
-        yield from self._explain(pod, refusal.reason)
+        yield from self._explain(pod, decision.reason)
 
     def _forget(self, now_s: float) -> None:
         for uid in self._progress.keys() - self._inventory.waiting.keys():
@@ -175,15 +175,17 @@ class Planner:
             progress.attempt = _Attempt(number=len(values), joined_s=self._clock(), progress_s=self._clock())
         return node if progress.attempt and not progress.attempt.is_over else ""
 
-    def _plan_pod(self, pod: Pod, situation: Situation, members: dict[str, int], refusals: dict[str, Refusal]) -> Iterator[Step]:
+    def _plan_pod(
+        self, pod: Pod, situation: Situation, members: dict[str, int], declined: dict[str, NoPreemption]
+    ) -> Iterator[Step]:
         progress, document = self._progress[pod.uid], pod.document or {}
         if (node := self._held_node(pod)) and progress.attempt:
             yield from self._continue(pod, node, progress.attempt, situation)
-        elif len(refusals) < _MAX_REFUSALS:
+        elif len(declined) < _MAX_DECLINED:
             progress.rejected_nodes = constraints.count_rejected(document)
             is_rejected = document["scheduled"].get("reason") == "Unschedulable" and not pod.node
             if is_rejected and (demand := self._demand_of(pod)):
-                yield from self._begin(demand, situation, members, refusals)
+                yield from self._begin(demand, situation, members, declined)
             else:
                 progress.retry_s = self._clock() + _FIRST_RETRY_S
         if node := self._held_node(self._inventory.waiting.get(pod.uid, pod)):
@@ -198,7 +200,7 @@ class Planner:
         return None if self._inventory.has_allocation(pod) else read_demand(pod, self._inventory)
 
     def _begin(
-        self, demand: Demand, situation: Situation, members: dict[str, int], refusals: dict[str, Refusal]
+        self, demand: Demand, situation: Situation, members: dict[str, int], declined: dict[str, NoPreemption]
     ) -> Iterator[Step]:
         """Plans for a pod without a hold. Equal pods that preempt none share one decision."""
         pod, shape = demand.pod, demand.shape
@@ -207,11 +209,11 @@ class Planner:
             return members.get(node, pod.priority) <= pod.priority and self._has_rested(node)
 
         attempts = len(holds.attempts(demand.document))
-        known = Refusal(_EXHAUSTED) if attempts >= holds.MAX_ATTEMPTS else refusals.get(shape)
+        known = NoPreemption(_EXHAUSTED) if attempts >= holds.MAX_ATTEMPTS else declined.get(shape)
         plan = known or self._awaited_plan(demand, situation) or choice.choose(demand, situation, may_hold)
-        if isinstance(plan, Refusal):
-            refusals.update({} if known else {shape: plan})
-            yield from self.plan_refusal(pod, plan)
+        if isinstance(plan, NoPreemption):
+            declined.update({} if known else {shape: plan})
+            yield from self.plan_retry(pod, plan)
             return
         situation.plans.append(plan)
         self._progress[pod.uid].node = "" if plan.victims else plan.node
