@@ -64,6 +64,43 @@ def test_tenants_are_evicted_only_if_the_driver_will_be_unloaded(driver: Object,
     assert (len(plan.evictions), len(plan.awaited)) == (count, count)
 
 
+def test_driver_without_a_digest_is_always_unloaded() -> None:
+    plan = policy.plan_evictions(_node(), pods=[_driver(DRIVER_CONFIG_DIGEST="")], tenants=[_pod()], loaded_digest="")
+
+    assert plan.evictions == (_pod(),)
+
+
+@pytest.mark.parametrize(
+    ("owner", "container", "count"),
+    [("DaemonSet", "k8s-driver-manager", 1), ("Job", "k8s-driver-manager", 0), ("DaemonSet", "install-cni", 0)],
+)
+def test_driver_manager_is_found_among_the_pods_by_its_owner_and_name(owner: str, container: str, count: int) -> None:
+    pending = _pod(owner=owner, phase="Pending", initContainers=[{"name": container, "securityContext": {"privileged": True}}])
+
+    plan = policy.plan_evictions(_node(), pods=[_pod(), pending], tenants=[_pod()], loaded_digest="old")
+
+    assert len(plan.evictions) == count
+
+
+def test_claim_with_devices_of_several_drivers_is_ours() -> None:
+    results = [{"driver": "nic.example.com"}, {"driver": "manager.nvidia.com"}]
+
+    assert policy.is_ours({"status": {"allocation": {"devices": {"results": results}}}})
+    assert not policy.is_ours({"status": {}})
+
+
+def test_tenant_that_selects_the_client_label_is_evicted_unless_a_daemon_set_removes_it() -> None:
+    tenant = _pod(nodeSelector={LABEL: "true"})
+
+    assert _plan(_driver(), tenant).evictions == (tenant,)
+
+
+def test_node_needs_no_cordon_if_its_tenants_leave_by_themselves() -> None:
+    client = _pod(owner="DaemonSet", nodeSelector={LABEL: "true"})
+
+    assert _plan(_driver(), client, is_cordoned=False) == policy.EvictionPlan(awaited=(client,))
+
+
 @pytest.mark.parametrize("digest", ["old", "new"])
 def test_tenants_that_leave_by_themselves_are_awaited(digest: str) -> None:
     client, terminating = _pod(owner="DaemonSet", nodeSelector={LABEL: "true"}), _pod(owner="")

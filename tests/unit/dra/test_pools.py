@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from vgpu_dra.pools.policy import (
@@ -12,11 +14,14 @@ from vgpu_dra.pools.policy import (
     encode_kinds,
     encode_ratios,
     parse_configuration,
+    plan_ratios,
 )
 from vgpu_dra.rules import PublishRules, Ratios
 from vgpu_dra.tree.shared_lock import SharedLock
+from vgpu_state.claims import PreparedHotplug
 from vgpu_state.errors import MalformedInput
 from vgpu_state.ids import GpuUuid
+from vgpu_testkit.dra.values import RECORD, TRAINER, WHOLE, gpu_uuid
 
 FLAGS = PublishRules(ratios=Ratios(cores_percent=300, memory_percent=120))
 STORED = (
@@ -51,6 +56,7 @@ def test_a_key_overrides_only_its_flag(raw: bytes, memory: int) -> None:
         (b"deviceMemoryRatio: 1.5", "deviceMemoryRatio is '1.5'; expected an integer percentage"),
         (b"deviceCoresRatio:", "deviceCoresRatio is ''"),
         (b"deviceCoresRatio: [1]", "deviceCoresRatio: expected keys with single values"),
+        (b"migProfiles: [1g.10gb, [7g.80gb]]", "migProfiles: expected a list of profiles"),
         (b"150", "expected keys with single values"),
         (b"\na: b: c", "line 2: invalid YAML"),
         (b"a: !!bool 7", "unknown key 'a'"),
@@ -75,6 +81,29 @@ def test_device_kind_restricts_the_node_to_one_kind(raw: bytes, kind: str | None
 def test_shares_only_is_rejected_on_a_node_without_shares() -> None:
     with pytest.raises(MalformedInput, match="deviceKind is 'vgpu', but the feature gate VGPUSupport is disabled"):
         parse_configuration(b"deviceKind: vgpu", flags=PublishRules(has_shares=False))
+
+
+def test_whole_gpus_only_is_accepted_on_a_node_without_shares() -> None:
+    assert parse_configuration(b"deviceKind: gpu", flags=PublishRules(has_shares=False)).kind == "gpu"
+
+
+@pytest.mark.parametrize("has_driver_limits", [False, True])
+def test_memory_only_shares_can_be_disabled_on_any_node(has_driver_limits: bool) -> None:
+    flags = PublishRules(has_driver_limits=has_driver_limits)
+
+    assert not parse_configuration(b"memoryOnlyShares: False", flags=flags).is_memory_only
+
+
+def test_only_gpus_with_shares_keep_their_earlier_memory_ratio() -> None:
+    hotplug = PreparedHotplug(
+        request=TRAINER.request, pool=TRAINER.pool, device="hotplug", share_id="", cdi_device="", grant=TRAINER.grant, gpus=()
+    )
+    records = [RECORD, replace(RECORD, results=(WHOLE,)), replace(RECORD, results=(hotplug,))]
+    current = Ratios(memory_percent=120, pinned=((gpu_uuid(1), 150),))
+
+    planned = plan_ratios(Ratios(memory_percent=150), current=current, records=records)
+
+    assert planned == Ratios(memory_percent=150, pinned=((gpu_uuid(5), 120),))
 
 
 def test_stored_kinds_keep_their_format() -> None:

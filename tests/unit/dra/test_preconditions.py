@@ -266,6 +266,17 @@ def test_remedy_depends_on_why_labeling_fails_and_it_is_not_retried_at_once(labe
     assert labeling.labels.attempts == attempts
 
 
+def test_remedy_without_a_labeling_error_names_another_program() -> None:
+    assert policy.remedy(None, is_linked=False, manager_dir=PurePosixPath("/etc/vgpu-manager")).startswith("another program")
+
+
+def test_only_a_file_on_a_noexec_mount_is_rejected() -> None:
+    mounts = parse_mountinfo("2 1 8:1 / / rw - ext4 /dev/sda1 rw\n3 2 8:2 / /var rw,noexec - ext4 /dev/sda2 rw\n")
+
+    with pytest.raises(PreconditionFailed, match=r"^/var/library.so is on the noexec mount /var,"):
+        policy.check_executable(mounts, [PurePosixPath("/etc/library.so"), PurePosixPath("/var/library.so")])
+
+
 def test_library_behind_a_link_is_reported(labeling: Host, tmp_path: Path) -> None:
     library = labeling.manager / "libvgpu-control.so"
     library.symlink_to(library.rename(tmp_path / "elsewhere.so"))

@@ -9,8 +9,8 @@ import pytest
 
 from vgpu_dra.config import parse_config
 from vgpu_dra.pools.policy import parse_configuration
-from vgpu_dra.rules import PublishRules
-from vgpu_dra.slices.policy import devices, pool
+from vgpu_dra.rules import MigRules, PublishRules
+from vgpu_dra.slices.policy import devices, dynamic_mig, pool
 from vgpu_dra.slices.policy.features import Features
 from vgpu_gpus.health import diagnosis
 from vgpu_gpus.health.taints import Taint, TaintEffect
@@ -18,8 +18,9 @@ from vgpu_gpus.inventory import Gpu
 from vgpu_gpus.owners import parse_owners
 from vgpu_gpus.readings import GpuSnapshot, Reading
 from vgpu_gpus.xids import XidClass
-from vgpu_state.errors import MalformedInput
-from vgpu_testkit.dra.values import CLAIM_UID, INVENTORY, h100
+from vgpu_kube.allocation import AllocatedResult, Allocation
+from vgpu_state.errors import MalformedInput, PreconditionFailed
+from vgpu_testkit.dra.values import CLAIM, CLAIM_UID, INVENTORY, h100
 from vgpu_testkit.dynamic_mig import dynamic_gpu, pool_rules, with_instance
 
 ALL = Features(has_counters=True, has_taints=True, has_informing_taints=True)
@@ -226,3 +227,42 @@ def test_the_admin_device_has_no_counters_and_no_taints_and_precedes_the_mig_sli
     assert layout(offered) == ["gpu-0-counter-set x2", "", "vgpu-1 x2", "admin x1", "gpu-0-mig-19-6-1 x18"]
     assert offered.gpus[2] == ({"name": "admin", "attributes": {"type": {"string": "admin"}}},)
     assert offer(rules=rules).device_count == 0
+
+
+@pytest.mark.parametrize(
+    ("gpu", "rules", "reasons"),
+    [
+        (GPU, PublishRules(), [None, None]),
+        (h100(0), pool_rules("mig: static"), [None, None]),
+        (h100(0), DYNAMIC, ["cluster", "mig-mode"]),
+        (GPU, replace(DYNAMIC, owners=parse_owners(gpus="1", device_plugin_gpus="none")), ["cluster", "mig-mode"]),
+        (h100(0), PublishRules(mig=MigRules(is_dynamic=True)), [None, None]),
+        (replace(GPU, mig_placements=()), PublishRules(mig=MigRules(is_dynamic=True)), ["cluster", "gpu-setup"]),
+    ],
+)
+def test_problems_are_reported_only_where_dynamic_mig_is_requested(gpu: Gpu, rules: PublishRules, reasons: list[Any]) -> None:
+    inventory = replace(INVENTORY, gpus=(gpu,))
+
+    obstacle = dynamic_mig.find_obstacle(inventory, rules=rules, features=replace(ALL, has_counters=False), layout="")
+    gap = dynamic_mig.find_gap(inventory, rules=rules)
+
+    assert [problem and problem.reason for problem in (obstacle, gap)] == reasons
+
+
+def test_layout_of_mig_manager_rejects_only_a_device_that_needs_a_new_instance() -> None:
+    results = tuple(
+        AllocatedResult(request="gpu", pool="node-a", device=device, share_id="", cores_percent=None, memory_bytes=None)
+        for device in ("gpu-1", "gpu-0-mig-14-2-2", "gpu-0-mig-14-4-2")
+    )
+    inventory = replace(INVENTORY, gpus=(with_instance(GPU, "2g.20gb", 2), h100(1)))
+
+    with pytest.raises(PreconditionFailed, match="cannot create MIG device gpu-0-mig-14-4-2:"):
+        dynamic_mig.check_claim(Allocation(claim=CLAIM, results=results), inventory, layout="all-2g.20gb")
+
+
+def test_foreign_instance_is_neither_an_open_nor_a_retired_placement() -> None:
+    gpu = with_instance(with_instance(GPU, "2g.20gb", 2, owner=CLAIM_UID), "3g.40gb", 4)
+
+    offered = offer(gpu, rules=pool_rules("mig: instances\nmigProfiles: [7g.80gb]"))
+
+    assert (offered.placements, offered.retired_placements) == ({"gpu-0-mig-0-0-8"}, {"gpu-0-mig-14-2-2"})

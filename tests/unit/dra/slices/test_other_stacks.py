@@ -12,6 +12,7 @@ from vgpu_dra.metrics import Metrics
 from vgpu_dra.rules import PublishRules
 from vgpu_dra.slices.node_offer import NodeDevices, NodeView
 from vgpu_dra.slices.policy import other_stacks
+from vgpu_dra.slices.policy.devices import plan_devices
 from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.slices.policy.other_stacks import NodeFacts, NodeObject, OtherStack
 from vgpu_gpus.health.taints import Taint, TaintEffect
@@ -110,6 +111,10 @@ def test_a_device_plugin_shows_in_the_capacity_of_the_node(resources: dict[str, 
     parsed = other_stacks.parse_node(node(**resources))
 
     assert (parsed.uid, parsed.gpu_resources) == ("7c2f1c9e-52f4-4b1c-8d61-6f0d8f9b7a10", expected)
+
+
+def test_device_plugin_with_one_gpu_counts() -> None:
+    assert other_stacks.parse_node(node(**{"nvidia.com__gpu": "1"})).gpu_resources == ("nvidia.com/gpu",)
 
 
 def test_a_node_keeps_the_name_of_a_device_plugin_that_is_gone() -> None:
@@ -228,6 +233,23 @@ def test_other_gpus_and_admin_access_are_not_rejected() -> None:
     check("vgpu-99")  # Prepare says that there is no such device
 
 
+def test_every_device_of_a_new_claim_is_checked() -> None:
+    gpu = AllocatedResult(request="gpu", pool="node-a", device="gpu-2", share_id="", cores_percent=None, memory_bytes=None)
+    allocation = Allocation(claim=CLAIM, results=(replace(gpu, has_admin_access=True), gpu))
+    stack = OtherStack(name="nvidia.com/gpu", sentence="it is shared", gpus=ALL)
+
+    with pytest.raises(PreconditionFailed, match="it is shared"):
+        other_stacks.check_claim(allocation, [stack], inventory=INVENTORY, owners=EVERY)
+
+
+@pytest.mark.parametrize(("ours", "count"), [("0", 1), ("99", 0)])
+def test_pod_of_a_removed_device_plugin_matters_only_if_dra_plugin_has_gpus(ours: str, count: int) -> None:
+    facts = NodeFacts(node=ALONE, plugin_devices={"nvidia.com/gpu": [gpu_uuid(2)]})
+    owners = Owners(ours=GpuSelection(names=frozenset({ours})))
+
+    assert len(other_stacks.find_stacks(facts, inventory=INVENTORY, owners=owners)) == count
+
+
 def published(resource: str, about: NodeObject, *, held: str = gpu_uuid(2), has_taints: bool = True) -> tuple[set[str], str]:
     """Returns the tainted devices and the fault, while a pod has a device from a device plugin. The last GPU is in MIG mode."""
     inventory = replace(INVENTORY, gpus=(*INVENTORY.gpus[1:3], next(gpu for gpu in MIG_INVENTORY.gpus if gpu.is_mig)))
@@ -261,6 +283,15 @@ def test_a_pod_of_a_removed_device_plugin_closes_whole_gpus_but_not_the_shares_o
 )
 def test_only_the_devices_that_serve_the_held_resource_are_closed(resource: str, tainted: set[str]) -> None:
     assert published(resource, ALONE, held="a device of another owner")[0] == tainted
+
+
+def test_stack_that_blocks_no_resource_closes_no_device_of_other_gpus() -> None:
+    features = Features(has_counters=True, has_taints=True, has_informing_taints=True)
+    offered = plan_devices(INVENTORY, rules=PublishRules(), features=features, taints={})
+    stack = OtherStack(name="nvidia.com/gpu", sentence="", gpus=frozenset({gpu_uuid(2)}))
+
+    assert other_stacks.with_blocked_resources(offered, [stack]) == offered
+    assert other_stacks.with_blocked_resources(offered, [replace(stack, blocks_resource=True)]) != offered
 
 
 def test_a_cluster_without_device_taints_gets_none_for_a_held_resource() -> None:

@@ -9,7 +9,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vgpu_dra.slices.policy.pool import DEVICES_PER_SLICE, PoolOwner, PoolPlan, contents, generate_name, plan_pool
+from vgpu_dra.slices.policy.pool import DEVICES_PER_SLICE, PoolOwner, PoolPlan, content, contents, generate_name, plan_pool
 from vgpu_dra.slices.policy.slice_documents import CreateSlice, DeleteSlice, Document, ReplaceSlice, StoredSlice, parse_slice
 from vgpu_kube.documents import JsonObject
 from vgpu_state.ids import NodeName
@@ -247,6 +247,23 @@ def test_a_slice_owned_by_an_earlier_node_of_this_name_is_replaced() -> None:
     ]
 
 
+def test_slice_that_is_being_deleted_is_created_again() -> None:
+    leaving = store(0, ["vgpu-0"])
+    leaving.document["metadata"]["deletionTimestamp"] = "2026-01-02T00:00:00Z"
+
+    plan = plan_pool(contents(pool_of(1)), stored=[leaving], owner=OWNER)
+
+    assert shown(plan.writes) == [f"create 00000-{PREFIX} 1 of 1"]
+
+
+def test_generation_of_another_pool_does_not_change_ours() -> None:
+    stored = [store(0, ["vgpu-0"]), store(1, pool="other", generation=9)]
+
+    plan = plan_pool(contents(pool_of(1)), stored=stored, owner=OWNER)
+
+    assert (plan.generation, shown(plan.writes)) == (4, [f"delete 00001-{PREFIX}x"])
+
+
 def test_names_begin_with_the_index_so_that_their_order_is_that_of_the_devices() -> None:
     assert generate_name(0, NODE) == "00000-manager.nvidia.com-node-a-"
     assert generate_name(26, NODE) == "0001a-manager.nvidia.com-node-a-"
@@ -290,3 +307,7 @@ def _apply(write: object, stored: dict[str, StoredSlice], *, number: int) -> Non
             name = f"{d['metadata']['generateName']}{number:05}"
             metadata = {**d["metadata"], "name": name, "uid": name, "resourceVersion": "1"}
             stored[name] = parse_slice(JsonObject(doc={**d, "metadata": metadata}))
+
+
+def test_content_of_a_slice_is_the_same_in_every_generation() -> None:
+    assert content(store(0, ["vgpu-0"], generation=7).spec) == {"devices": [{"name": "vgpu-0"}]}

@@ -13,6 +13,7 @@ from vgpu_dra.slices.policy.other_stacks import NodeObject
 from vgpu_dra.startup_taint.policy import ServicesStatus, why_not_serving
 from vgpu_gpus.health.taints import Taint, TaintEffect
 from vgpu_gpus.inventory import Gpu
+from vgpu_gpus.owners import parse_owners
 from vgpu_state.claims import DeviceKind
 from vgpu_testkit.dra.values import INVENTORY, h100
 
@@ -70,3 +71,33 @@ def test_node_serves(published: devices.PublishedDevices, services: ServicesStat
 )
 def test_node_does_not_serve(published: devices.PublishedDevices, services: ServicesStatus, reason: str) -> None:
     assert why_not_serving(published, services, NODE) == reason
+
+
+@pytest.mark.parametrize(
+    ("published", "services", "reason"),
+    [
+        (offer(), replace(UP, unready="no kubelet"), "dra-plugin is not ready: no kubelet"),
+        (None, UP, "the ResourceSlices are not published; see dra-plugin's log"),
+        (replace(offer(gpus=()), withheld=("GPU 0: in use",)), UP, "no device is allocatable: GPU 0: in use"),
+    ],
+)
+def test_node_does_not_serve_before_dra_plugin_has_published_devices(
+    published: devices.PublishedDevices | None, services: ServicesStatus, reason: str
+) -> None:
+    assert why_not_serving(published, services, NODE) == reason
+
+
+@pytest.mark.parametrize(
+    ("plugin_gpus", "resources", "reason"),
+    [
+        ("all", (), "device-plugin has not advertised its GPUs; see its log"),
+        ("all", ("nvidia.com/gpu",), None),
+        ("1", ("nvidia.com/gpu",), "no device is allocatable: all are tainted (manager.nvidia.com/xid)"),
+    ],
+)
+def test_node_with_device_plugin_serves_once_each_service_with_gpus_does(
+    plugin_gpus: str, resources: tuple[str, ...], reason: str | None
+) -> None:
+    published = offer(PublishRules(owners=parse_owners(gpus="all", device_plugin_gpus=plugin_gpus)), XID)
+
+    assert why_not_serving(published, UP, replace(NODE, gpu_resources=resources)) == reason

@@ -67,6 +67,13 @@ def test_documents_differ_at_a_path(wish: dict[str, Any], stored: dict[str, Any]
     assert differences(wish, stored) == (expected,)
 
 
+@pytest.mark.parametrize("extra", [{"taints": [TAINT]}, {"attributes": {"minor": {"int": 0}}}], ids=["taints", "attributes"])
+def test_field_that_only_one_document_has_is_a_difference(extra: dict[str, Any]) -> None:
+    expected = tuple(f"devices[0].{field}" for field in extra)
+
+    assert differences(device("1", **extra), device("1")) == differences(device("1"), device("1", **extra)) == expected
+
+
 def test_the_order_of_devices_counts() -> None:
     assert differences({"devices": [{"name": "a"}, {"name": "b"}]}, {"devices": [{"name": "b"}, {"name": "a"}]}) == (
         "devices[0].name",

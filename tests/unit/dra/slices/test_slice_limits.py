@@ -108,3 +108,11 @@ def test_static_instance_with_all_media_engines_blocks_placements_that_need_one(
 
     assert [start for start in (0, 3, 6, 9) if "taints" not in found[f"gpu-1-mig-14-{start}-3"]] == open_starts
     assert [device["attributes"]["profile"]["string"] for device in found.values() if "taints" not in device].count(profile) == 1
+
+
+def test_placement_without_media_engines_stays_open_beside_an_instance_that_has_them_all() -> None:
+    plain = next(placement for placement in RTX.mig_placements if (placement.profile, placement.start) == ("1g.24gb", 3))
+    plain = replace(plain, decoders=0, encoders=0, jpeg_engines=0, ofa_engines=0)
+    gpu = replace(with_instance(RTX, "1g.24gb+me.all", 0), mig_placements=(plain,))
+
+    assert "taints" not in by_name(offer(gpu, rules=pool_rules()))["gpu-1-mig-14-3-3"]
