@@ -52,6 +52,20 @@ def test_client_that_trusts_the_new_authority_reaches_the_service_by_its_name(tm
         _greet(made, trusted=made.authority, host="vgpu-webhook.other.svc", folder=tmp_path)
 
 
+def test_constraints_of_the_authority_are_critical_as_strict_clients_require() -> None:
+    extensions = x509.load_pem_x509_certificate(make_pair(_HOST, _NOW).authority).extensions
+
+    assert [type(extension.value) for extension in extensions if extension.critical] == [x509.BasicConstraints, x509.KeyUsage]
+
+
+def test_certificate_is_valid_from_its_first_second() -> None:
+    made = make_pair(_HOST, _NOW)
+
+    assert _parsed(made, datetime(2026, 12, 23, 2, 0, tzinfo=UTC)) == made
+    with pytest.raises(BadCertificate, match="not yet valid"):
+        _parsed(made, datetime(2026, 12, 23, 1, 59, 59, tzinfo=UTC))
+
+
 def test_pair_is_the_same_after_it_was_stored() -> None:
     made = make_pair(_HOST, _NOW)
 

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from datetime import date
+
 import pytest
 
 from vgpu_kube.scheduling.defects import SchedulerDefect
+from vgpu_state.claims import ComputePolicy
 from vgpu_state.errors import MalformedInput
 from vgpu_testkit.messages import Mentions
 from vgpu_webhook.conversion.policy.asks import GpuRequest
+from vgpu_webhook.conversion.policy.claim_templates import claim_template
 from vgpu_webhook.conversion.policy.placement import Placement
 from vgpu_webhook.conversion.policy.safe_claims import explain_spec, safe_spec
 
@@ -70,6 +74,13 @@ def test_one_gpu_needs_no_topology_and_can_use_eight_gpu_sizes(placement, defect
     assert (len(devices(**percentage)["requests"][0]["firstAvailable"]), warnings(placement, defects, **percentage)) == (8, [])
 
 
+def test_preferred_topology_leaves_room_for_the_four_largest_gpu_sizes():
+    percentage = {"percent": 50, "gpus_mib": range(1000, 6000, 1000)}
+
+    assert memories(devices(NEAR, **percentage)["requests"][0]) == ["1000Mi", "1500Mi", "2000Mi", "2500Mi"] * 2
+    assert warnings(NEAR, **percentage) == [Mentions("4 largest")]
+
+
 def test_required_topology_replaces_a_preferred_one():
     both = Placement(same=NUMA, preferably_same="resource.kubernetes.io/pcieRoot")
 
@@ -111,3 +122,11 @@ def test_scheduler_that_leaks_counters_gets_an_alternative_for_each_numa_node_an
 )
 def test_scheduler_defect_gets_a_warning_only_if_it_limits_the_claim(placement, defects, gpus_mib, expected):
     assert warnings(placement, defects, percent=50, gpus_mib=gpus_mib) == expected
+
+
+def test_name_of_a_template_is_the_same_in_every_release():
+    spec = {"devices": {"requests": [], "constraints": []}}
+
+    template = claim_template(spec, ComputePolicy.FIXED, namespace="lab", day=date(2026, 3, 10))
+
+    assert template["metadata"]["name"] == "vgpu-17cf103f7bcde4de"

@@ -79,3 +79,15 @@ def test_smaller_init_container_is_told_what_it_requests_and_gets(init: Object, 
         f"init container warm requests {requested}, but uses the claim of container main and gets 16000 MiB and 30 % of the "
         "compute of 1 GPU, with the compute policy fixed",
     )
+
+
+@pytest.mark.parametrize(
+    ("init", "app", "expected"),
+    [
+        (box("i", gpucores=10), box(gpu=2, gpumem=3000), ["2 3000Mi 10", "1 all 10"]),
+        (box("i", gpu=3, gpumem=1000), box(gpumem=2000), ["1 2000Mi 10", "3 1000Mi 10"]),
+    ],
+    ids=["all memory", "more GPUs"],
+)
+def test_init_container_gets_its_own_claim_if_sharing_would_reserve_more(init: Object, app: Object, expected: list[str]) -> None:
+    assert claims(convert(pod(app, initContainers=[init]))) == expected

@@ -10,12 +10,14 @@ import json
 import pytest
 
 from vgpu_daemon.run import BadUsage
+from vgpu_kube.compute_policy import CORES_OMITTED
 from vgpu_state.errors import MalformedInput
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.conversions import claims, convert, converted, other_warnings
 from vgpu_testkit.webhook.legacy import box, pod
 from vgpu_testkit.webhook.slices import Object
 from vgpu_webhook.config import parse_config
+from vgpu_webhook.conversion.policy.differences import explain_opt_outs
 from vgpu_webhook.conversion.policy.pod_changes import Changes
 from vgpu_webhook.conversion.policy.pod_edits import plan_reapply
 
@@ -222,6 +224,11 @@ def test_share_without_cores_warns_that_it_reserves_some(document: Object, setti
     ]
 
 
+@pytest.mark.parametrize(("value", "expected"), [("ignore", [Mentions("manager.nvidia.com/webhook=off")]), ("apply", [])])
+def test_label_that_bypassed_a_legacy_webhook_gets_a_warning(value: str, expected: list[str]) -> None:
+    assert list(explain_opt_outs({"hami.io/webhook": value})) == expected
+
+
 def test_percentage_warns_if_some_gpu_sizes_are_left_out() -> None:
     assert other_warnings(convert(pod(box(gpumem_percentage=50)), gpus_mib=tuple(range(1000, 10000, 1000)))) == (
         Mentions("8 largest"),
@@ -292,6 +299,31 @@ def test_node_constraints_survive_the_conversion_and_a_second_apply(written: Obj
 
     assert stored["spec"]["affinity"] == change["value"]["affinity"] == expected
     assert change["value"]["nodeName"] == bound_to
+
+
+def test_empty_affinity_term_does_not_bypass_the_other_terms_of_a_pod_with_a_node_name() -> None:
+    document = pod(SMALL, nodeName="node-a", affinity=affinity({}, {"matchExpressions": [ZONE]}))
+
+    assert converted(document)["spec"]["affinity"] == affinity({"matchExpressions": [ZONE], "matchFields": [NODE]})
+
+
+def test_container_without_gpus_is_unchanged_in_a_pod_of_hami() -> None:
+    assert converted(pod({"name": "proxy"}, SMALL))["spec"]["containers"][0] == {"name": "proxy"}
+
+
+def test_each_container_whose_name_an_own_claim_has_gets_another_free_name() -> None:
+    own = [{"name": name, "resourceClaimName": name} for name in ("main", "side")]
+
+    spec = converted(pod(SMALL, box("side", gpumem=1000), resourceClaims=own))["spec"]
+
+    assert [claim["name"] for claim in spec["resourceClaims"]] == ["main", "side", "vgpu-0", "vgpu-1"]
+
+
+@pytest.mark.parametrize(("mode", "expected"), [("hami-core", True), ("mig", False)])
+def test_only_a_share_is_marked_for_its_omitted_cores(mode: str, expected: bool) -> None:
+    (template,) = convert(pod(SMALL, annotations={"nvidia.com/vgpu-mode": mode})).templates
+
+    assert (CORES_OMITTED in template["spec"]["metadata"]["annotations"]) == expected
 
 
 def test_reinvocation_converts_only_new_containers() -> None:

@@ -191,6 +191,14 @@ async def test_repair_of_one_container_keeps_the_claim_of_another(admission):
     assert second["spec"]["containers"] == first["spec"]["containers"]
 
 
+async def test_repair_keeps_the_claim_of_a_renamed_container(admission):
+    changed = await admission.mutated(pod(box("main", admission.mib(768)), box("side", admission.mib(512))))
+    del changed["spec"]["containers"][0]["resources"]["claims"], changed["spec"]["resourceClaims"][0]
+    changed["spec"]["containers"][1]["name"] = "renamed"
+
+    assert admission.shares(await admission.mutated(changed)) == {"main": ["768Mi"], "renamed": ["512Mi"]}
+
+
 async def test_repaired_share_gets_no_cores_that_another_webhook_added_meanwhile(admission):
     first = await admission.mutated(pod(box("main", admission.mib(768))))
 

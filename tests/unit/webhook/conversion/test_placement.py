@@ -42,3 +42,10 @@ def test_domain_of_vgpu_manager_does_not_rename_hamis_annotations() -> None:
     (selector,) = read_placement(JsonObject(doc={"annotations": annotations}), "corp.example").selectors
 
     assert selector.startswith('["l4"]')
+
+
+@pytest.mark.parametrize(("has_packing", "count"), [(False, 2), (True, 0)])
+def test_scheduler_policies_get_warnings_only_without_packing(has_packing: bool, count: int) -> None:
+    annotations = {"hami.io/node-scheduler-policy": "spread", "hami.io/gpu-scheduler-policy": "topology-aware"}
+
+    assert len(read_placement(JsonObject(doc={"annotations": annotations}), has_packing=has_packing).remarks) == count

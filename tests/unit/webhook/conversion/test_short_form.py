@@ -140,6 +140,13 @@ def test_extended_resource_of_a_device_class_is_not_a_misspelling() -> None:
     assert plan_changes(pod(box(gpu=1)), "lab", given) is None
 
 
+def test_short_form_is_checked_although_a_device_class_serves_its_name() -> None:
+    given = ConversionContext(day=GIVEN.day, gpu_memories=(), unit_mib=1, settings=SETTINGS, class_resources={MEMORY})
+
+    with pytest.raises(MalformedInput, match="move it to that container"):
+        changes(pod(box(), resources={"limits": {MEMORY: "8Gi"}}), given)
+
+
 def test_each_conversion_leaves_the_resources_of_the_other() -> None:
     document = pod(box(memory="8Gi"), legacy.box("old", gpumem=1000))
 

@@ -123,6 +123,21 @@ async def test_same_manifest_gets_the_stored_spec_whatever_the_policy_is_now(
     assert answer.patch == ({"op": "replace", "path": "/spec", "value": stored["spec"]},)
 
 
+async def test_only_the_request_for_several_gpus_must_be_plain_also_in_an_update(grouping: ClaimGrouping) -> None:
+    written = claim(nic=devices("nic") | {"derivedAttributes": []}, gpu=FOUR)
+    stored = await created(grouping, written)
+
+    answer = await grouping(update("resourceclaims", stored, written))
+
+    assert answer.patch == ({"op": "replace", "path": "/spec", "value": stored["spec"]},)
+
+
+async def test_thirty_constraints_leave_room_for_ours(grouping: ClaimGrouping) -> None:
+    found = await created(grouping, having(claim(gpu=FOUR), constraints=[DISTINCT] * 30))
+
+    assert len(found["spec"]["devices"]["constraints"]) == 32
+
+
 @pytest.mark.parametrize(
     "changed",
     [

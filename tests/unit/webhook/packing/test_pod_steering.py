@@ -188,6 +188,10 @@ async def test_preference_that_a_later_webhook_adds_replaces_ours(steering: PodS
     assert (label_of(found), found["spec"]) == (None, gpu_pod({"topologySpreadConstraints": [OWN_CONSTRAINT]})["spec"])
 
 
+async def test_pod_of_a_controller_gets_the_label(steering: PodSteering) -> None:
+    assert label_of(await created(steering, gpu_pod(ownerReferences=[{"kind": "ReplicaSet", "controller": True}]))) == "binpack"
+
+
 async def test_label_that_a_controller_may_select_is_kept(steering: PodSteering) -> None:
     document = gpu_pod(
         labels={LABEL: "binpack"},
@@ -197,6 +201,16 @@ async def test_label_that_a_controller_may_select_is_kept(steering: PodSteering)
     )
 
     assert await steering.judge(creation("pods", document)) == AdmissionResponse()
+
+
+@pytest.mark.parametrize(("owners", "expected"), [([{"kind": "ReplicaSet", "controller": True}], "binpack"), ([], None)])
+async def test_label_that_the_client_sent_is_kept_only_for_a_controller(
+    steering: PodSteering, owners: list[Object], expected: str | None
+) -> None:
+    managers = [{"fieldsV1": {"f:spec": {}}}, {"fieldsV1": {"f:metadata": {"f:labels": {f"f:{LABEL}": {}}}}}]
+    document = gpu_pod(labels={LABEL: "binpack"}, annotations={POLICY: "none"}, ownerReferences=owners, managedFields=managers)
+
+    assert label_of(await created(steering, document)) == expected
 
 
 async def test_pod_with_a_node_name_only_attracts_others(steering: PodSteering) -> None:
@@ -316,3 +330,12 @@ async def test_update_that_drops_the_preferences_gets_them_back(steering: PodSte
         "manager.nvidia.com/packing"
     ]
     assert await steering.judge(update("pods", stored, stored)) == AdmissionResponse()
+
+
+@pytest.mark.parametrize("spec", [OWN_PREFERENCES[1], OWN_PREFERENCES[3]], ids=["affinity", "constraints"])
+async def test_update_that_adds_or_drops_an_own_preference_is_left_to_the_api_server(steering: PodSteering, spec: Object) -> None:
+    steered = await created(steering, gpu_pod())
+    with_own = steered | {"spec": steered["spec"] | spec}
+
+    assert await steering.judge(update("pods", steered, with_own)) == AdmissionResponse()
+    assert await steering.judge(update("pods", gpu_pod(spec), gpu_pod())) == AdmissionResponse()

@@ -178,6 +178,20 @@ async def test_pod_spreads_only_if_its_search_stays_short(bench: Bench, own: Obj
     assert await spreads(bench, generated(bench, claim(gpu=own), SPREAD, *others)) is expected
 
 
+async def test_request_with_a_hotplug_alternative_counts_towards_the_search(bench: Bench) -> None:
+    assert not await spreads(bench, annotated(claim(gpu=PAIR, other=[devices("vgpu-hotplug"), SHARE]), SPREAD))
+
+
+@pytest.mark.parametrize(("own", "others", "expected"), [(SHARE, [], True), (PAIR, [], False), (SHARE, [SHARE], False)])
+async def test_scheduler_with_defects_spreads_only_one_share(
+    bench: Bench, own: Object, others: list[Any], expected: bool
+) -> None:
+    bench.server.version = "v1.36.2"
+    await bench.time.advance(60)
+
+    assert await spreads(bench, generated(bench, claim(gpu=own), SPREAD, *others)) is expected
+
+
 @pytest.mark.parametrize(("device_class", "expected"), [("gpu-manager", True), ("mig-manager", False)])
 async def test_extended_resources_count_as_requests(bench: Bench, device_class: str, expected: bool) -> None:
     limits = {f"deviceclass.resource.kubernetes.io/{device_class}": "1"}
