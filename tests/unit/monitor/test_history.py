@@ -178,6 +178,35 @@ def test_only_a_larger_limit_starts_a_new_observation(resized: dict[str, Any], s
     assert (part.memory_peak_bytes, part.compute_peak_percent, part.idle_s, part.at_limit_s) == (1000, 40, 110, 60)
 
 
+@pytest.mark.parametrize("resized", [{"memory_limit_bytes": 500}, {"compute_limit_percent": 10}], ids=str)
+def test_shrinking_one_limit_continues_the_observation(resized: dict[str, Any]) -> None:
+    node = Node()
+    node.run(60)
+
+    assert node.run(10, **resized).observed_s == 70
+
+
+@pytest.mark.parametrize("resized", [{"memory_limit_bytes": 2000}, {"compute_limit_percent": 50}], ids=str)
+def test_limit_that_grew_while_it_was_unknown_starts_a_new_observation(resized: dict[str, Any]) -> None:
+    node = Node()
+    node.run(60, memory_limit_bytes=None, compute_limit_percent=None)
+
+    assert node.run(10, **resized).observed_s == 10
+
+
+def test_new_process_with_unknown_utilization_ends_the_idle_time_at_its_first_sample() -> None:
+    node = Node()
+    node.run(100, **NO_PROCESS)
+
+    node.run(5, compute_used_percent=None)
+
+    assert node.run(10, **NO_PROCESS).idle_s == 10
+
+
+def test_compute_peak_is_at_most_the_whole_gpu() -> None:
+    assert Node().run(60, compute_used_percent=130).compute_peak_percent == 100
+
+
 def test_exited_container_keeps_its_limits_and_peak_for_an_hour() -> None:
     node = Node()
     node.run(10, memory_used_bytes=990, extensions=("more",))
