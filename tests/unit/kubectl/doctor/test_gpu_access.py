@@ -179,7 +179,7 @@ def test_volcano_job_with_a_resource_that_no_node_has_is_wrong(cluster: Terminal
     ]
     cluster.answers |= {VOLCANO: {}, f"{VOLCANO}/podgroups": {"items": groups}}
     assert findings(cluster, "Volcano") == [
-        Mentions("wrong:", f"({MEMORY}, {GPU})", "team/share, team/whole →", "ResourceClaimTemplate")
+        Mentions("wrong:", f"({MEMORY}, {GPU})", "team/share, team/whole →", "default-scheduler")
     ]
 
     cluster.objects["nodes"] = [classic_node("node-a", 1)]
@@ -189,7 +189,7 @@ def test_volcano_job_with_a_resource_that_no_node_has_is_wrong(cluster: Terminal
     assert findings(cluster, "Volcano") == [Mentions("wrong:", "team/share →")]
 
     groups.clear()
-    assert findings(cluster, "Volcano") == [Mentions("note: Volcano", "short form")]
+    assert findings(cluster, "Volcano") == [Mentions("note: Volcano", "twice", "default-scheduler")]
 
 
 def install_kueue(cluster: Terminal, queues: dict[str, list[str]], workloads: list[Object]) -> None:

@@ -27,6 +27,7 @@ _GPU_DOMAINS = ("nvidia.com/", f"{driver.NAME}/")
 _INSUFFICIENT = re.compile(r"Insufficient ([\w./-]*\w)")
 _RECREATE = f"then recreate the pods, in a namespace without the label {driver.OPT_OUT_LABEL}=off"
 _USE_TEMPLATE = "request the GPUs of such jobs with a ResourceClaimTemplate: docs/use/recipes.md#tools-that-read-the-pod-template"
+_AVOID_VOLCANO = "use default-scheduler for pods that get their GPUs from this driver: docs/reference/compatibility.md#tools"
 # Source: Kueue, IsExplicitlyRequestingTAS in pkg/workload. The other fields of a topologyRequest request no placement.
 _TOPOLOGY_FIELDS = frozenset(
     [
@@ -104,13 +105,13 @@ def check_claims(claims: Mapping[str, list[str]], classes: Iterable[Document]) -
 def check_volcano(pod_groups: Iterable[Document], advertised: Collection[str] | None) -> Finding:
     """Returns the finding for a cluster with Volcano. `advertised` is None if the user cannot list nodes.
 
-    Source: Volcano ed72c7c. calcPGMinResources adds up a job's pod templates, and the plugin overcommit enqueues the PodGroup
-    only if the nodes have that much.
+    Source: Volcano ed72c7c. calcPGMinResources adds up the requests of a job's pod templates, and the plugin overcommit
+    enqueues the PodGroup only if the nodes have that much.
     """
     pending = (group for group in pod_groups if fields.phase(group) in ("", "Pending"))
     absent = {full_name(group): _absent(fields.mapping(group, "spec", "minResources"), advertised) for group in pending}
-    default = note("Volcano is installed, and by default never starts a Volcano Job that has the short form", _USE_TEMPLATE)
-    return _never_admitted("Volcano does not enqueue these PodGroups", absent) or default
+    default = note("Volcano is installed; up to 1.15, it can allocate a GPU of this driver twice", _AVOID_VOLCANO)
+    return _never_admitted("Volcano does not enqueue these PodGroups", absent, _AVOID_VOLCANO) or default
 
 
 def find_topology_queues(cluster_queues: Iterable[Document], topology_flavors: Collection[str]) -> dict[str, bool]:
@@ -148,7 +149,7 @@ def check_kueue(
                 absent[full_name(workload)] |= _absent(requests, advertised)
     message = "Kueue's topology-aware scheduling never admits a job that has the short form, and these ClusterQueues use it"
     default = note(f"{message}: {join_names(sorted(queues))}", _USE_TEMPLATE)
-    return _never_admitted("Kueue's topology-aware scheduling does not admit these Workloads", absent) or default
+    return _never_admitted("Kueue's topology-aware scheduling does not admit these Workloads", absent, _USE_TEMPLATE) or default
 
 
 def _required_resources(pod: Document) -> Iterator[str]:
@@ -198,11 +199,7 @@ def _awaits_admission(workload: Document) -> bool:
     return bool(is_active) and "admission" not in fields.status(workload)
 
 
-def _never_admitted(subject: str, absent: Mapping[str, set[str]]) -> Finding | None:
+def _never_admitted(subject: str, absent: Mapping[str, set[str]], advice: str) -> Finding | None:
     names = sorted(name for name, resources in absent.items() if resources)
     resources = ", ".join(sorted(set[str]().union(*absent.values())))
-    return (
-        wrong(f"{subject}, because no node has their resources ({resources}): {join_names(names)}", _USE_TEMPLATE)
-        if names
-        else None
-    )
+    return wrong(f"{subject}, because no node has their resources ({resources}): {join_names(names)}", advice) if names else None
