@@ -20,6 +20,7 @@ from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit import openshift
+from vgpu_testkit.cluster.crds import wait_established
 from vgpu_testkit.cluster.vgpu import releases
 from vgpu_testkit.cluster.vgpu.pods import Box, Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.releases import ENFORCE, NAMESPACE, Release
@@ -75,7 +76,7 @@ def openshift_api(running_cluster: Cluster, tmp_path_factory: pytest.TempPathFac
     manifest.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": [_CRD, *_restricted_scc()]}))
     kubectl(cluster, "create", "-f", str(manifest))
     try:
-        kubectl(cluster, "wait", "--for=condition=Established", f"crd/{_CRD['metadata']['name']}")
+        wait_established(cluster)
         wait_until(lambda: _probe(cluster) == ["admitted", "out of range"], "the API server has loaded the policies")
         yield
     finally:

@@ -13,6 +13,7 @@ from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_testkit.autoscaling.nodes import RESOURCES, running_autoscaler
+from vgpu_testkit.cluster.crds import wait_established
 from vgpu_testkit.examples import Kind, examples
 
 KARPENTER = "/apis/karpenter.sh/v1"
@@ -35,7 +36,7 @@ _INSTANCE_TYPE: Object = {
 @contextmanager
 def installed_crds(cluster: Cluster) -> Iterator[None]:
     kubectl(cluster, "create", "-f", str(_find_build() / "crds"))
-    kubectl(cluster, "wait", "--for=condition=Established", "crd", "--all")
+    wait_established(cluster)
     node_class = {"apiVersion": "karpenter.kwok.sh/v1alpha1", "kind": "KWOKNodeClass", "metadata": {"name": "default"}}
     cluster.api.create("/apis/karpenter.kwok.sh/v1alpha1/kwoknodeclasses", node_class)
     yield

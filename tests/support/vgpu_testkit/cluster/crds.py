@@ -5,8 +5,22 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
+from vgpu_simulator.polling import wait_until
+
+_CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+
+
+def wait_established(cluster: Cluster) -> None:
+    """Waits until the API server serves every CRD. `kubectl wait` fails for a new one, whose conditions are null."""
+
+    def is_established(crd: Object) -> bool:
+        conditions = crd.get("status", {}).get("conditions") or ()
+        return ("Established", "True") in {(condition["type"], condition["status"]) for condition in conditions}
+
+    wait_until(lambda: all(map(is_established, cluster.api.get(_CRDS)["items"])), "the CRDs are established")
 
 
 @contextmanager
@@ -17,12 +31,10 @@ def custom_resources(cluster: Cluster, group: str, *kinds: str) -> Iterator[None
     plurals = {f"{kind.lower()}s": kind for kind in kinds}
     for plural, kind in plurals.items():
         spec = {"group": group, "scope": "Namespaced", "names": {"plural": plural, "kind": kind}, "versions": [version]}
-        cluster.api.create(
-            "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", {"metadata": {"name": f"{plural}.{group}"}, "spec": spec}
-        )
+        cluster.api.create(_CRDS, {"metadata": {"name": f"{plural}.{group}"}, "spec": spec})
     names = [f"crd/{plural}.{group}" for plural in plurals]
     try:
-        kubectl(cluster, "wait", "--for=condition=Established", *names)
+        wait_established(cluster)
         yield
     finally:
         kubectl(cluster, "delete", *names)
