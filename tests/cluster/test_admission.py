@@ -134,8 +134,8 @@ def _answer(cluster: Cluster, pod: Object, *, namespace: str = "default") -> str
     """Returns why the API server rejects the pod, or None if it would create it."""
     try:
         cluster.api.create(f"/api/v1/namespaces/{namespace}/pods?dryRun=All", pod)
-    except ApiError as refusal:
-        return str(refusal)
+    except ApiError as rejection:
+        return str(rejection)
     return None
 
 

@@ -145,14 +145,14 @@ def test_stand_in_rejects_the_same_pods_as_a_real_api_server(cluster: Cluster) -
     cases = _LEGAL | _ILLEGAL
     stored = {"namespace": "default", "uid": "0b9c2a3e-54f1-4c86-9b57-2f1d2b8f4c11"}
 
-    real = [name for name, document in cases.items() if _is_refused(cluster, document)]
+    real = [name for name, document in cases.items() if _is_rejected(cluster, document)]
     stand_in = [name for name, case in cases.items() if pod_rules.refusals({**case, "metadata": {**case["metadata"], **stored}})]
 
     assert real == list(_ILLEGAL)
     assert stand_in == list(_ILLEGAL)
 
 
-def _is_refused(cluster: Cluster, document: Object) -> bool:
+def _is_rejected(cluster: Cluster, document: Object) -> bool:
     try:
         cluster.api.create(f"{PODS}?dryRun=All", document)
     except ApiError as error:

@@ -40,9 +40,9 @@ def test_a_device_plugin_blocks_new_claims_until_it_is_removed(namespace: Namesp
     user = namespace.run(pod(namespace.template(_asked())))
     _offer_by_plugin(vgpu, "8")
     try:
-        refused = namespace.create(pod(namespace.template(_asked())))
+        rejected = namespace.create(pod(namespace.template(_asked())))
 
-        namespace.wait_event(refused, "is unavailable to new claims: a device plugin advertises nvidia.com/gpu on this node")
+        namespace.wait_event(rejected, "is unavailable to new claims: a device plugin advertises nvidia.com/gpu on this node")
         wait_until(lambda: len(_tainted(vgpu)) == 16, "all devices are tainted")
         assert set(_tainted(vgpu).values()) == {"nvidia.com_gpu"}
         kept_away = namespace.create(pod(namespace.template(_asked())))
@@ -54,7 +54,7 @@ def test_a_device_plugin_blocks_new_claims_until_it_is_removed(namespace: Namesp
         _offer_by_plugin(vgpu, "0")
 
         wait_until(lambda: _tainted(vgpu) == {}, "no device is tainted", timeout_s=_RECOVERY_S)
-        for name in (refused, kept_away):
+        for name in (rejected, kept_away):
             vgpu.cluster.api.wait_for(
                 f"/api/v1/namespaces/default/pods/{name}",
                 lambda found: bool(found["status"].get("phase") == "Running"),

@@ -68,19 +68,19 @@ def test_second_wish_is_given_where_the_first_cannot_be(namespace: Namespace, us
 def test_obviously_mistaken_request_is_rejected_when_it_is_applied(namespace: Namespace) -> None:
     wishes = {"name": "gpu", "firstAvailable": [_wish("large", "40Gi"), _wish("small", "4096")]}
 
-    assert [_refusal(namespace, request("gpu", memory=memory, cores=cores)) for memory, cores in _MISTAKES] == list(
+    assert [_rejection(namespace, request("gpu", memory=memory, cores=cores)) for memory, cores in _MISTAKES] == list(
         _MISTAKES.values()
     )
-    assert _refusal(namespace, wishes) == "memory is 4096, but the minimum for a GPU share is 256Mi; did you mean 4096Mi?"
-    assert _refusal(namespace, _share(mem="8Gi")) == "a share of a GPU has no capacity mem; it has cores and memory"
-    assert _refusal(namespace, _share("gpu-manager", memory="40Gi", cores="30")) == (
+    assert _rejection(namespace, wishes) == "memory is 4096, but the minimum for a GPU share is 256Mi; did you mean 4096Mi?"
+    assert _rejection(namespace, _share(mem="8Gi")) == "a share of a GPU has no capacity mem; it has cores and memory"
+    assert _rejection(namespace, _share("gpu-manager", memory="40Gi", cores="30")) == (
         "a whole GPU has no capacity cores; for a part of a GPU use the device class vgpu-manager"
     )
-    assert _refusal(namespace, _share(spread="8")) == "a share of a GPU has no capacity spread; it has cores and memory"
-    assert _refusal(namespace, with_levels(claim_spec(_share(memory="8Gi")), ["gpu"])["devices"]["requests"][0]) is None
-    assert _refusal(namespace, _share("gpu-manager", memory="40Gi")) is None
-    assert _refusal(namespace, request("gpu", memory="256Mi", cores="1")) is None
-    assert _refusal(namespace, _share("other", **_SMALL)) is None
+    assert _rejection(namespace, _share(spread="8")) == "a share of a GPU has no capacity spread; it has cores and memory"
+    assert _rejection(namespace, with_levels(claim_spec(_share(memory="8Gi")), ["gpu"])["devices"]["requests"][0]) is None
+    assert _rejection(namespace, _share("gpu-manager", memory="40Gi")) is None
+    assert _rejection(namespace, request("gpu", memory="256Mi", cores="1")) is None
+    assert _rejection(namespace, _share("other", **_SMALL)) is None
 
 
 def test_prefixed_capacity_is_rejected_unless_the_policy_allows_it(namespace: Namespace) -> None:
@@ -88,16 +88,16 @@ def test_prefixed_capacity_is_rejected_unless_the_policy_allows_it(namespace: Na
     variables = api.get(policy)["spec"]["variables"]
     allowing = [variable | {"expression": "true"} if variable["name"] == "allowsPrefix" else variable for variable in variables]
     long, rejection = "manager.nvidia.com/memory", "write the capacity memory once, and without the prefix manager.nvidia.com/"
-    assert _refusal(namespace, _share(**{long: "8Gi"})) == rejection
+    assert _rejection(namespace, _share(**{long: "8Gi"})) == rejection
 
     api.patch(policy, {"spec": {"variables": allowing}})
     try:
         wait_until(lambda: _is_admitted(namespace, _share(**{long: "8Gi"})), "the policy is in force")
 
-        assert _refusal(namespace, _share("gpu-manager", **{long: "8Gi"})) is None
-        assert _refusal(namespace, _share(memory="8Gi", **{long: "8Gi"})) == rejection
-        assert _refusal(namespace, _share(**{long: "8"})) == _MISTAKES["8", "30"]
-        assert _refusal(namespace, _share(**{"manager.nvidia.com/cores": "300"})) == _MISTAKES["8Gi", "300"]
+        assert _rejection(namespace, _share("gpu-manager", **{long: "8Gi"})) is None
+        assert _rejection(namespace, _share(memory="8Gi", **{long: "8Gi"})) == rejection
+        assert _rejection(namespace, _share(**{long: "8"})) == _MISTAKES["8", "30"]
+        assert _rejection(namespace, _share(**{"manager.nvidia.com/cores": "300"})) == _MISTAKES["8Gi", "300"]
     finally:
         api.patch(policy, {"spec": {"variables": variables}})
 
@@ -122,7 +122,7 @@ def test_admin_access_consumes_no_gpu(namespace: Namespace) -> None:
     assert _gpus(namespace, tenant) == [f"nvidia{number}" for number in range(8)]
 
 
-def _refusal(namespace: Namespace, asked: Object) -> str | None:
+def _rejection(namespace: Namespace, asked: Object) -> str | None:
     """What the policy for requests says of a claim and of a template with this request. None: both would be created."""
     said: set[str | None] = set()
     for collection, spec in ((CLAIMS, claim_spec(asked)), (TEMPLATES, {"spec": claim_spec(asked)})):

@@ -117,7 +117,7 @@ def test_the_stand_in_rejects_what_a_real_api_server_rejects(cluster: Cluster) -
     release = (1, 36) if cluster.version.startswith("v1.36.") else (1, 37)
     cases = _LEGAL | _ILLEGAL
 
-    real = [name for name, document in cases.items() if _is_refused(cluster, document)]
+    real = [name for name, document in cases.items() if _is_rejected(cluster, document)]
     stand_in = [name for name, document in cases.items() if slice_rules.refusals(document, release=release)]
 
     assert real == list(_ILLEGAL)
@@ -133,11 +133,11 @@ def test_a_real_api_server_accepts_every_gpu_model_in_every_mode(cluster: Cluste
         for resource_slice in published("elsewhere", *gpus, rules=rules, features=features, uid="0")
     }
 
-    assert [case for document, case in cases.items() if _is_refused(cluster, json.loads(document))] == []
+    assert [case for document, case in cases.items() if _is_rejected(cluster, json.loads(document))] == []
     assert any("gpu-10-mig-0-0-12" in document for document in cases)
 
 
-def _is_refused(cluster: Cluster, document: Object) -> bool:
+def _is_rejected(cluster: Cluster, document: Object) -> bool:
     try:
         cluster.api.create(f"{SLICES}?dryRun=All", document)
     except ApiError as error:

@@ -100,7 +100,7 @@ def test_pending_share_is_scheduled_only_after_the_taint_is_gone(namespace: Name
 # --- the token ---
 
 
-def _refusal(kubeconfig: Path, method: str, path: str, body: Object | None) -> str:
+def _rejection(kubeconfig: Path, method: str, path: str, body: Object | None) -> str:
     """Why the API server rejects a dry run, or ""."""
 
     async def send() -> None:
@@ -112,8 +112,8 @@ def _refusal(kubeconfig: Path, method: str, path: str, body: Object | None) -> s
 
     try:
         asyncio.run(send())
-    except ApiRejected as refused:
-        return refused.reason
+    except ApiRejected as rejected:
+        return rejected.reason
     return ""
 
 
@@ -160,10 +160,10 @@ _PATCHES = {
 @pytest.mark.usefixtures("without_library")
 def test_token_may_remove_that_taint_and_change_nothing_else(token: Path) -> None:
     denied = {
-        name: _refusal(token, "PATCH", _OWN, body).partition(" denied request: ")[2] for name, (body, _) in _PATCHES.items()
+        name: _rejection(token, "PATCH", _OWN, body).partition(" denied request: ")[2] for name, (body, _) in _PATCHES.items()
     }
 
-    assert _refusal(token, "PATCH", _OWN, _removal()) == ""
+    assert _rejection(token, "PATCH", _OWN, _removal()) == ""
     assert denied == {name: reason for name, (_, reason) in _PATCHES.items()}
 
 
@@ -172,28 +172,28 @@ def test_token_may_remove_the_blocking_effect_before_the_preference(vgpu: VgpuCl
     preference = _STARTUP | {"effect": "PreferNoSchedule"}
     vgpu.cluster.api.patch(_OWN, {"spec": {"taints": [_FIRST, _STARTUP, preference, _LAST]}})
 
-    assert _refusal(token, "PATCH", _OWN, _removal(taints=[_FIRST, preference, _LAST])) == ""
-    assert _refusal(token, "PATCH", _OWN, _removal(taints=[_FIRST, _STARTUP, _LAST])).endswith(_TAINT)
-    assert _refusal(token, "PATCH", _OWN, _removal(taints=[preference, _LAST])).endswith(_TAINT)
+    assert _rejection(token, "PATCH", _OWN, _removal(taints=[_FIRST, preference, _LAST])) == ""
+    assert _rejection(token, "PATCH", _OWN, _removal(taints=[_FIRST, _STARTUP, _LAST])).endswith(_TAINT)
+    assert _rejection(token, "PATCH", _OWN, _removal(taints=[preference, _LAST])).endswith(_TAINT)
 
 
 def test_token_cannot_add_the_taint(token: Path) -> None:
-    assert _refusal(token, "PATCH", _OWN, {"spec": {"taints": [_STARTUP]}}).endswith(_TAINT)
+    assert _rejection(token, "PATCH", _OWN, {"spec": {"taints": [_STARTUP]}}).endswith(_TAINT)
 
 
 def test_token_cannot_remove_it_from_another_node(token: Path) -> None:
-    assert _refusal(token, "PATCH", _OTHER, _removal()).endswith("dra-plugin may change only its own node")
+    assert _rejection(token, "PATCH", _OTHER, _removal()).endswith("dra-plugin may change only its own node")
 
 
 @pytest.mark.parametrize(
     ("method", "path"), [("PATCH", f"{_OWN}/status"), ("PUT", _OWN), ("DELETE", _OWN), ("POST", "/api/v1/nodes")]
 )
 def test_token_has_no_other_way_to_write_a_node(token: Path, method: str, path: str) -> None:
-    assert f'is forbidden: User "{account.USER}" cannot' in _refusal(token, method, path, {})
+    assert f'is forbidden: User "{account.USER}" cannot' in _rejection(token, method, path, {})
 
 
 @pytest.mark.usefixtures("token")
 def test_token_of_no_pod_changes_no_node(vgpu: VgpuCluster, tmp_path: Path) -> None:
     free = account.kubeconfig(vgpu.cluster, tmp_path, account.token(vgpu.cluster))
 
-    assert _refusal(free, "PATCH", _OTHER, _removal()).endswith("dra-plugin needs the token of a pod that runs on a node")
+    assert _rejection(free, "PATCH", _OTHER, _removal()).endswith("dra-plugin needs the token of a pod that runs on a node")

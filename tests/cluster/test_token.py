@@ -89,8 +89,8 @@ class Token:
         """Returns why the API server rejects the request, or "" if it accepts it."""
         try:
             self.ask(method, path, body)
-        except ApiRejected as refused:
-            return refused.reason
+        except ApiRejected as rejected:
+            return rejected.reason
         return ""
 
 

@@ -335,8 +335,8 @@ def test_an_unavailable_webhook_blocks_allocations_but_not_their_release(gpus: C
 def test_a_malformed_budget_is_rejected(cluster: Cluster, label: str, value: str, words: str) -> None:
     path = "/api/v1/namespaces/default?dryRun=All"
 
-    with pytest.raises(ApiError) as refusal:
+    with pytest.raises(ApiError) as rejection:
         cluster.api.patch(path, {"metadata": {"labels": {label: value}}})
 
-    assert str(refusal.value).endswith(f"the label {label} {words}")
+    assert str(rejection.value).endswith(f"the label {label} {words}")
     cluster.api.patch(path, {"metadata": {"labels": {label: "0", "other": "label"}}})

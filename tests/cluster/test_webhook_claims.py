@@ -67,8 +67,8 @@ def _said_of_template(cluster: Cluster, spec: Object) -> list[str]:
 def _answer(cluster: Cluster, collection: str, spec: Object) -> list[str]:
     try:
         cluster.api.create(f"{collection}?dryRun=All", {"metadata": {"name": "any"}, "spec": spec})
-    except ApiError as refusal:
-        words = str(refusal).partition('admission webhook "claims.manager.nvidia.com" denied the request: ')[2]
+    except ApiError as rejection:
+        words = str(rejection).partition('admission webhook "claims.manager.nvidia.com" denied the request: ')[2]
         return words.removeprefix("\n- ").split("\n- ")
     return []
 

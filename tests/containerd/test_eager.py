@@ -32,11 +32,11 @@ async def test_second_live_container_of_a_partition_is_rejected_when_it_register
     assert (await node.load_library(first)).exit_code == 0
     second = await node.cri.run_container(sandbox, node.spec(claim, name="app", **LIBRARY_SPEC))
 
-    refused = await node.load_library(second)
+    rejected = await node.load_library(second)
 
-    assert (refused.exit_code, refused.stderr.splitlines()[-1]) == (1, _STOPPED)
+    assert (rejected.exit_code, rejected.stderr.splitlines()[-1]) == (1, _STOPPED)
     holder = f"a container ({first[:12]}) of pod research/pod holds"
-    assert holder in await _last_refusal(node)
+    assert holder in await _last_rejection(node)
     assert (await node.cri.status(first)).state is ContainerState.RUNNING
     assert (await node.load_library(first)).exit_code == 0
     assert await node.slices(first) == _HALF
@@ -53,13 +53,13 @@ async def test_uuid_copied_into_another_pod_registers_no_container(node: VgpuNod
     container = await node.cri.run_container(await node.run(thief), node.spec(mine, **LIBRARY_SPEC))
     copied = node.record(theirs)["eager"]["partitions"][0]["register_uuid"]
 
-    refused = await node.register(container, container="", register_uuid=copied)
+    rejected = await node.register(container, container="", register_uuid=copied)
     forged = await node.register(container, pod_uid=owner.uid, container="", register_uuid=copied)
 
-    assert [result.exit_code for result in (refused, forged)] == [1, 1]
+    assert [result.exit_code for result in (rejected, forged)] == [1, 1]
     assert node.binding(theirs) is None
-    assert "that was created for main of pod research/owner" in await _last_refusal(node, back=1)
-    assert f"the request specifies pod {owner.uid}, but process" in await _last_refusal(node)
+    assert "that was created for main of pod research/owner" in await _last_rejection(node, back=1)
+    assert f"the request specifies pod {owner.uid}, but process" in await _last_rejection(node)
     assert (await node.load_library(container)).exit_code == 0  # by its own
     rightful = await node.cri.run_container(await node.run(owner), node.spec(theirs, **LIBRARY_SPEC))
     assert (await node.load_library(rightful)).exit_code == 0
@@ -77,10 +77,10 @@ async def test_uuid_of_another_container_of_the_pod_registers_only_that_one(node
     train = await node.cri.run_container(sandbox, node.spec(claim, "big", name="train", **LIBRARY_SPEC))
     serve = await node.cri.run_container(sandbox, node.spec(claim, "small", name="serve", **LIBRARY_SPEC))
 
-    refused = await node.register(serve, pod_uid=pod.uid, container="", register_uuid=uuids["big"])
+    rejected = await node.register(serve, pod_uid=pod.uid, container="", register_uuid=uuids["big"])
 
-    assert refused.exit_code == 1
-    assert "/etc/vgpu-manager/config" in await _last_refusal(node)
+    assert rejected.exit_code == 1
+    assert "/etc/vgpu-manager/config" in await _last_rejection(node)
     assert await node.stack.dra.debug("partitions") == []
     assert [(await node.load_library(container)).exit_code for container in (train, serve)] == [0, 0]
     assert {partition["container_id"] for partition in await node.stack.dra.debug("partitions")} == {train, serve}
@@ -133,10 +133,10 @@ async def test_volume_over_the_limits_ends_the_process_that_registers(node: Vgpu
         await node.run(pod), node.spec(claim, mounts=(Mount(place, forged),), **LIBRARY_SPEC)
     )
 
-    refused = await node.load_library(container)
+    rejected = await node.load_library(container)
 
-    assert (refused.exit_code, refused.stderr.splitlines()[-1]) == (1, _STOPPED)
-    assert place in await _last_refusal(node)
+    assert (rejected.exit_code, rejected.stderr.splitlines()[-1]) == (1, _STOPPED)
+    assert place in await _last_rejection(node)
     assert node.binding(claim) is None
 
 
@@ -219,7 +219,7 @@ async def _holds_a_call(node: VgpuNode) -> bool:
     return bool(await node.stack.registry.debug("held"))
 
 
-async def _last_refusal(node: VgpuNode, *, back: int = 0) -> str:
+async def _last_rejection(node: VgpuNode, *, back: int = 0) -> str:
     """Returns the reason of registry's last rejection, or of the one `back` rejections before it."""
-    refused = [entry for entry in await node.stack.registry.debug("registrations") if entry["verdict"] != "ok"]
-    return str(refused[-1 - back]["reason"])
+    rejected = [entry for entry in await node.stack.registry.debug("registrations") if entry["verdict"] != "ok"]
+    return str(rejected[-1 - back]["reason"])

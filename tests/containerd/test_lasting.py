@@ -117,10 +117,10 @@ async def test_unprepare_waits_for_the_claims_containers_and_leaves_nothing(node
     await node.cri.stop(first_container)
     files = sorted(path for path in node.partition(claim, pod, "two").rglob("*") if path.is_file())
 
-    with pytest.raises(KubeletRefusal) as refusal:
+    with pytest.raises(KubeletRefusal) as rejection:
         await node.unprepare(claim)
 
-    assert f"claim {claim.uid}: container two of pod research/pod is still running" in refusal.value.reason
+    assert f"claim {claim.uid}: container two of pod research/pod is still running" in rejection.value.reason
     assert [path for path in files if not path.exists()] == []
     assert len(await node.slices(second_container)) == 1
     await node.cri.stop(second_container)

@@ -138,8 +138,8 @@ async def _bring_up(node: VgpuNode, number: int) -> _Running:
             try:
                 container = await node.cri.run_container(pod, node.spec(claim, attempt=attempt, **LIBRARY_SPEC))
                 break
-            except GRPCError as refusal:
-                failures.append(str(refusal.message))
+            except GRPCError as rejection:
+                failures.append(str(rejection.message))
                 await asyncio.sleep(0.2)  # real time: kubelet's back-off between attempts
     return _Running(number=number, claim=claim, pod=pod, container=container, failures=tuple(failures))
 

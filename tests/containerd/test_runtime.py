@@ -80,9 +80,9 @@ async def test_container_sees_its_env_mounts_and_devices(cri: Cri, tmp_path: Pat
     assert await cri.sh(container, 'echo "$GREETING"') == "a = b\n"
     assert await cri.sh(container, "cat /mnt/host/note") == "from the host\n"
     assert await cri.sh(container, "stat -c %F:%t:%T /dev/spare") == "character special file:1:3\n"
-    refused = await cri.exec(container, "/bin/touch", "/mnt/host/new")
-    assert refused.exit_code == 1
-    assert refused.stderr == "touch: /mnt/host/new: Read-only file system\n"
+    rejected = await cri.exec(container, "/bin/touch", "/mnt/host/new")
+    assert rejected.exit_code == 1
+    assert rejected.stderr == "touch: /mnt/host/new: Read-only file system\n"
 
 
 async def test_cdi_device_brings_its_env_nodes_and_mounts(containerd: Containerd, cri: Cri, tmp_path: Path) -> None:
@@ -111,10 +111,10 @@ async def test_cdi_device_brings_its_env_nodes_and_mounts(containerd: Containerd
 async def test_unknown_cdi_device_is_rejected_by_its_name(cri: Cri) -> None:
     pod = await cri.run_pod()
 
-    with pytest.raises(GRPCError) as refusal:
+    with pytest.raises(GRPCError) as rejection:
         await cri.create_container(pod, ContainerSpec(cdi_devices=("k8s.manager.nvidia.com/claim=gone",)))
 
-    assert "unresolvable CDI devices k8s.manager.nvidia.com/claim=gone" in str(refusal.value.message)
+    assert "unresolvable CDI devices k8s.manager.nvidia.com/claim=gone" in str(rejection.value.message)
 
 
 async def test_container_is_in_the_cgroup_of_its_pod(cri: Cri, is_crio: bool) -> None:
@@ -169,8 +169,8 @@ async def test_root_file_system_is_read_only_where_asked(cri: Cri) -> None:
 
     container = await cri.run_container(pod, ContainerSpec(readonly_rootfs=True))
 
-    refused = await cri.exec(container, "/bin/touch", "/new")
-    assert refused.stderr == "touch: /new: Read-only file system\n"
+    rejected = await cri.exec(container, "/bin/touch", "/new")
+    assert rejected.stderr == "touch: /new: Read-only file system\n"
 
 
 @pytest.mark.parametrize("containerd_process", ["1.7", "2", "newest"], indirect=True)  # our CRI-O is built without seccomp
@@ -260,12 +260,12 @@ async def test_runtime_handler_must_be_configured(cri: Cri, is_crio: bool) -> No
     nvidia = await cri.run_pod(PodSpec(name="known", runtime_handler="nvidia"))
     assert (await cri.run_container(nvidia)) != ""
 
-    with pytest.raises(GRPCError) as refusal:
+    with pytest.raises(GRPCError) as rejection:
         await cri.run_pod(PodSpec(name="unknown", runtime_handler="elsewhere"))
 
-    assert refusal.value.status is Status.UNKNOWN
+    assert rejection.value.status is Status.UNKNOWN
     expected = "failed to find runtime handler elsewhere" if is_crio else 'no runtime for "elsewhere" is configured'
-    assert expected in str(refusal.value.message)
+    assert expected in str(rejection.value.message)
 
 
 async def test_stopped_containerd_leaves_nothing(containerd_process: Containerd, tmp_path: Path) -> None:

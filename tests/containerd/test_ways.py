@@ -159,11 +159,11 @@ async def test_unprepare_waits_for_the_pod_and_leaves_nothing(node: VgpuNode, wa
     sandbox = await node.run(pod)
     container = await node.cri.run_container(sandbox, node.spec(claim))
 
-    with pytest.raises(KubeletRefusal) as refusal:
+    with pytest.raises(KubeletRefusal) as rejection:
         await node.unprepare(claim)
 
     who = "container main" if way.has_nri else "a container"
-    assert f"claim {claim.uid}: {who} of pod research/pod is still running" in refusal.value.reason
+    assert f"claim {claim.uid}: {who} of pod research/pod is still running" in rejection.value.reason
     assert await node.slices(container) == _HALF
     await node.cri.stop_pod(sandbox)
     await node.unprepare(claim)

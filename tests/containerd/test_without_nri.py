@@ -141,11 +141,13 @@ async def test_vgpu_container_is_rejected_in_time_while_dra_plugin_is_unavailabl
     _take_away(node, absence)
 
     for _ in range(2):
-        with pytest.raises(GRPCError) as refusal:
+        with pytest.raises(GRPCError) as rejection:
             await node.cri.create_container(pod, spec)
         # The runtime's own wait would have made the container; this is nri-plugin's answer.
-        assert refusal.value.status is Status.UNAVAILABLE
-        assert f"EnsurePartition of claim {claim.uid} for container research/pod/main: dra-plugin " in str(refusal.value.message)
+        assert rejection.value.status is Status.UNAVAILABLE
+        assert f"EnsurePartition of claim {claim.uid} for container research/pod/main: dra-plugin " in str(
+            rejection.value.message
+        )
 
     assert [entry for entry in await node.cri.list() if entry.pod_id == pod.id] == []
     await _bring_back(node)

@@ -49,10 +49,10 @@ def test_list_has_the_selected_objects_in_order_and_without_their_kind(store: St
 
 @pytest.mark.parametrize("query", ["fieldSelector=spec.priority=1", "fieldSelector=spec.nodeName", "labelSelector=app in web"])
 def test_unsupported_selector_is_rejected(query: str) -> None:
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(Refused) as rejected:
         at(f"{PODS}?{query}")
 
-    assert refused.value.code == 400
+    assert rejected.value.code == 400
 
 
 @pytest.mark.parametrize(("query", "remaining"), [("", 1), ("&labelSelector=app", None)])
@@ -81,10 +81,10 @@ def test_remaining_items_are_counted_only_without_a_selector(store: Store, query
     ],
 )
 def test_invalid_or_stale_write_is_rejected(store: Store, operation: str, name: str, body: Object, code: int) -> None:
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(Refused) as rejected:
         getattr(store, operation)(at(PODS + name), body)
 
-    assert (refused.value.code, store.version) == (code, 103)
+    assert (rejected.value.code, store.version) == (code, 103)
 
 
 def test_update_that_changes_nothing_keeps_its_version(store: Store) -> None:

@@ -134,7 +134,7 @@ async def test_gpu_that_another_claim_uses_is_rejected_after_a_wait_naming_that_
         claim("solver", 1, whole("all", "gpu-2")),
         claim("tester", 2, whole("part", MIG_DEVICE)),
     )
-    refused = (
+    rejected = (
         (
             claim("share-of-a-whole", 11, Share(request="r", device="vgpu-2")),
             ("vgpu-2", "is in use as a whole", "research/solver"),
@@ -149,15 +149,15 @@ async def test_gpu_that_another_claim_uses_is_rejected_after_a_wait_naming_that_
         (claim("too-large", 16, Share(request="r", device="vgpu-5", cores="1", memory="72Gi")), ("memory", "research/half")),
     )
     admin = claim("probe", 17, whole("r", "gpu-2", has_admin_access=True))
-    for manifest in (*holders, *(manifest for manifest, _ in refused), admin):
+    for manifest in (*holders, *(manifest for manifest, _ in rejected), admin):
         manifest.write(bench.claims)
     await bench.start()
     await bench.prepare(*holders)
     before = trees.stamps(*bench.roots)
 
-    answers = await bench.answers(*(kubelet_claim(manifest) for manifest, _ in refused))
+    answers = await bench.answers(*(kubelet_claim(manifest) for manifest, _ in rejected))
 
-    for manifest, words in refused:
+    for manifest, words in rejected:
         for word in (manifest.name, *words):
             assert word in answers[manifest.uid].error
     assert trees.stamps(*bench.roots) == before

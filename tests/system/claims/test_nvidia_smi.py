@@ -119,8 +119,8 @@ async def test_query_prints_the_fields_in_the_requested_order(containers: Contai
 
 async def test_container_without_a_gpu_has_no_devices_and_unknown_arguments_are_rejected(containers: Containers) -> None:
     found = await containers.smi_without_gpu()
-    refused = await containers.smi_without_gpu("topo", "-m")
+    rejected = await containers.smi_without_gpu("topo", "-m")
 
     assert (found.exit_code, found.stdout) == (6, "No devices were found\n")
-    assert (refused.exit_code, refused.stdout) == (2, "")
-    assert refused.stderr == "nvidia-smi: this stand-in for a simulated node does not know topo: see nvidia-smi --help\n"
+    assert (rejected.exit_code, rejected.stdout) == (2, "")
+    assert rejected.stderr == "nvidia-smi: this stand-in for a simulated node does not know topo: see nvidia-smi --help\n"

@@ -162,11 +162,11 @@ class WrongClaims(betterproto.Message):
 
 @pytest.mark.parametrize("method", ["NodePrepareResources", "NodeUnprepareResources"])
 async def test_call_whose_claims_are_none_is_malformed(shared_bench: DraBench, method: str) -> None:
-    with pytest.raises(GRPCError) as refusal:
+    with pytest.raises(GRPCError) as rejection:
         await shared_bench.call_dra(method, WrongClaims(claims=5), dra_v1.NodePrepareResourcesResponse)
 
-    assert refusal.value.status is Status.INVALID_ARGUMENT
-    assert "with a uid" in (refusal.value.message or "")
+    assert rejection.value.status is Status.INVALID_ARGUMENT
+    assert "with a uid" in (rejection.value.message or "")
 
 
 @pytest.mark.parametrize(
@@ -238,11 +238,11 @@ async def test_node_without_a_part_of_the_library_set_prepares_nothing(shared_be
     path = shared_bench.node.manager_dir / file
     path.rename(path.with_suffix(".away"))
 
-    refused = (await shared_bench.answers(kubelet_claim(claim)))[claim.uid]
+    rejected = (await shared_bench.answers(kubelet_claim(claim)))[claim.uid]
     path.with_suffix(".away").rename(path)
     accepted = (await shared_bench.answers(kubelet_claim(claim)))[claim.uid]
 
-    assert refused.error.startswith(f"{path} {words}")
+    assert rejected.error.startswith(f"{path} {words}")
     assert accepted.error == ""
     await shared_bench.unprepare_answers(kubelet_claim(claim))
     await shared_bench.until_trash_is_empty()

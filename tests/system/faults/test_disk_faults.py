@@ -74,7 +74,7 @@ async def test_failed_file_system_call_fails_only_its_operation(
         await operation.arrange(scene)
         before = bench.picture()
         fault(control, number)
-        refusal = await _refusal(operation, scene)
+        rejection = await _rejection(operation, scene)
         assert trees.halves(*bench.roots) == [], where
         scene.check_interrupted()
         assert await bench.prepare(BYSTANDER) == bystander, where
@@ -84,9 +84,9 @@ async def test_failed_file_system_call_fails_only_its_operation(
         if fault is disk_stays_full:
             await bench.prepare(BYSTANDER)  # now there is room to rewrite the shared CDI spec
         await _empty_trash(bench)
-        if refusal is not None:
-            assert ("ENOSPC" if fault is disk_stays_full else "EIO") in refusal, where
-            assert str(bench.node.root) in refusal, where
+        if rejection is not None:
+            assert ("ENOSPC" if fault is disk_stays_full else "EIO") in rejection, where
+            assert str(bench.node.root) in rejection, where
             if operation.name in LEAVES_NO_TRACE:
                 assert bench.picture() == before, where
         await (operation.retry or operation.act)(scene)
@@ -124,7 +124,7 @@ async def test_read_only_disk_fails_every_change_and_existing_state_keeps_workin
     await bench.unprepare(CLAIM, BYSTANDER)
 
 
-async def _refusal(operation: Operation[Scene], scene: Scene) -> str | None:
+async def _rejection(operation: Operation[Scene], scene: Scene) -> str | None:
     """Returns the operation's error, or None if it succeeded. A fault while the trash is emptied fails nothing."""
     try:
         await operation.act(scene)

@@ -73,9 +73,9 @@ async def test_full_disk_fails_new_work_and_keeps_existing_state(small: DraBench
     with disk.full():
         with pytest.raises(KubeletRefusal, match=rf"{small.claim_dir(REFUSED)}\S*: ENOSPC \(No space left on device\)"):
             await small.prepare(REFUSED)
-        with pytest.raises(GRPCError, match=r"config/vgpu.config: ENOSPC|binding.json: ENOSPC|_train: ENOSPC") as refusal:
+        with pytest.raises(GRPCError, match=r"config/vgpu.config: ENOSPC|binding.json: ENOSPC|_train: ENOSPC") as rejection:
             await small.ensure(PREPARED, CONTAINER)
-        assert refusal.value.status is Status.INTERNAL
+        assert rejection.value.status is Status.INTERNAL
         assert trees.halves(*small.roots) == []
         await small.prepare(PREPARED)
 

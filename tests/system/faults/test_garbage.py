@@ -129,11 +129,11 @@ WRONG_TYPES = (b"\x08\x07", b"\x10\x07", b"\x18\x07", b"\x20\x07", b"\x29" + byt
 async def test_invalid_registration_is_rejected_as_malformed(shared_bench: DraBench, sent: bytes) -> None:
     path, before = shared_bench.node.run_dir / "registrations/claims.sock", shared_bench.picture()
 
-    with pytest.raises(GRPCError) as refusal:
+    with pytest.raises(GRPCError) as rejection:
         await call(path, BIND, Raw(sent), registrations.BindPartitionResponse)
 
-    assert refusal.value.status is Status.INVALID_ARGUMENT
-    assert len(refusal.value.message or "") < 400
+    assert rejection.value.status is Status.INVALID_ARGUMENT
+    assert len(rejection.value.message or "") < 400
     assert shared_bench.picture() == before
 
 

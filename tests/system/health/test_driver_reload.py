@@ -71,9 +71,9 @@ async def test_another_driver_is_taken_up_without_a_restart(bench: DraBench, nat
     await until_all_lost(bench)
     with pytest.raises(KubeletRefusal, match=f"GPU {EVERY_GPU[2]} has no device node under"):
         await bench.prepare(HELD)
-    with pytest.raises(GRPCError) as refusal:
+    with pytest.raises(GRPCError) as rejection:
         await bench.ensure(HELD, Container().again())
-    assert refusal.value.status is Status.UNAVAILABLE
+    assert rejection.value.status is Status.UNAVAILABLE
 
     bench.node.load_driver("570.10.01", native=native)
     await until_well(bench)

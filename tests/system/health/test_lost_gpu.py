@@ -70,9 +70,9 @@ async def test_what_is_prepared_on_a_gpu_outlives_its_loss_and_nothing_new_begin
 
     with pytest.raises(KubeletRefusal, match=f"GPU {uuid} of request gpu is lost: NVML cannot reach it now"):
         await bench.prepare(later)
-    with pytest.raises(GRPCError, match=f"GPU {uuid} of request gpu is lost") as refusal:
+    with pytest.raises(GRPCError, match=f"GPU {uuid} of request gpu is lost") as rejection:
         await bench.ensure(LOST, Container().again())
-    assert refusal.value.status is Status.UNAVAILABLE
+    assert rejection.value.status is Status.UNAVAILABLE
     assert await bench.prepare(LOST) == devices
     assert await bench.ensure(LOST, Container()) == held
 

@@ -51,12 +51,12 @@ async def test_kubelets_listing_rejects_a_copied_grant_and_confirms_its_holder(b
     await start(bench)
     tell(bench, thief=KubeletPod(namespace="research", name="thief", containers={"main": ("theft",)}))
 
-    with pytest.raises(GRPCError) as refusal:
+    with pytest.raises(GRPCError) as rejection:
         await bench.calls.ensure(stolen(bench))
 
-    assert refusal.value.status is Status.PERMISSION_DENIED
-    assert "container main of pod research/thief presents a grant of request gpu of claim research/held" in str(refusal.value)
-    assert "kubelet does not list device node-a/vgpu-5" in str(refusal.value)
+    assert rejection.value.status is Status.PERMISSION_DENIED
+    assert "container main of pod research/thief presents a grant of request gpu of claim research/held" in str(rejection.value)
+    assert "kubelet does not list device node-a/vgpu-5" in str(rejection.value)
     assert (await bench.ensure(HELD, HOLDER.again())).partition == HOLDER.partition
     assert (await outcome(bench, "refused"), await outcome(bench, "confirmed")) == (1, 1)
 

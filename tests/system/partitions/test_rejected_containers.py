@@ -166,11 +166,11 @@ async def test_container_not_entitled_to_its_partition_is_rejected_with_an_expla
 
     before = trees.stamps(*bench.roots)
 
-    with pytest.raises(GRPCError) as refusal:
+    with pytest.raises(GRPCError) as rejection:
         await bench.calls.ensure(shown)
 
-    said = refusal.value.message or ""
-    assert refusal.value.status is status, said
+    said = rejection.value.message or ""
+    assert rejection.value.status is status, said
     for word in words:
         assert word in said
     assert nonce not in said

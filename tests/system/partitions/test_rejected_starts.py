@@ -163,12 +163,12 @@ async def test_call_not_permitted_for_its_container_is_rejected_with_an_explanat
     arrange(bench)
     before = trees.stamps(*bench.roots)
 
-    with pytest.raises(GRPCError) as refusal:
+    with pytest.raises(GRPCError) as rejection:
         await call(bench)
 
     bench.run(HOLDER)
-    said = refusal.value.message or ""
-    assert refusal.value.status is status, said
+    said = rejection.value.message or ""
+    assert rejection.value.status is status, said
     for word in words:
         assert word in said
     assert trees.stamps(*bench.roots) == before

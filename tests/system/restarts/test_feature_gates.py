@@ -36,10 +36,10 @@ async def test_with_shares_disabled_prepared_claims_keep_working_and_new_ones_ar
     bench.dra.environment["VGPU_FEATURE_GATES"] = "VGPUSupport=false,NRISupport=false,DevicePluginClientMode=false"
     await bench.start()
 
-    with pytest.raises(KubeletRefusal) as refusal:
+    with pytest.raises(KubeletRefusal) as rejection:
         await bench.prepare(NEW)
 
-    assert "request gpu: vgpu-6 is a share" in str(refusal.value)
+    assert "request gpu: vgpu-6 is a share" in str(rejection.value)
     assert await bench.prepare(OLD) == before
     assert [device.device_name for device in await bench.prepare(WHOLE)] == ["gpu-2"]
     await bench.unprepare(OLD)

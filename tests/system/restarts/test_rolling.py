@@ -20,7 +20,7 @@ from vgpu_testkit.faults import trees
 from vgpu_testkit.statemachine.light_node import LightNode
 
 _T = TypeVar("_T")
-_Refusals = list[CallFailed | KubeletRefusal]
+_Rejections = list[CallFailed | KubeletRefusal]
 _ROLLS = 8
 _LASTING = half_a_gpu()
 _CONTAINER = Container()
@@ -42,7 +42,7 @@ async def test_no_claim_is_lost_and_kubelet_always_finds_the_driver_while_pods_s
     await bench.ensure(_LASTING, _CONTAINER)
     lasting = trees.stamps(bench.claim_dir(_LASTING))
     before = bench.picture()
-    over, failed = asyncio.Event(), _Refusals()
+    over, failed = asyncio.Event(), _Rejections()
     async with asyncio.TaskGroup() as group:
         group.create_task(_keep_nri_alive(bench, over))
         loads = [group.create_task(_come_and_go(bench, manifest, over, failed)) for manifest in _PASSING]
@@ -126,7 +126,7 @@ async def _keep_nri_alive(bench: DraBench, over: asyncio.Event) -> None:
         await asyncio.sleep(0.1)
 
 
-async def _come_and_go(bench: DraBench, manifest: Manifest, over: asyncio.Event, failed: _Refusals) -> int:
+async def _come_and_go(bench: DraBench, manifest: Manifest, over: asyncio.Event, failed: _Rejections) -> int:
     """Prepares and unprepares a claim again and again. Returns the number of rounds."""
     first = await _persistently(lambda: bench.prepare(manifest), failed)
     turns = 0
@@ -139,13 +139,13 @@ async def _come_and_go(bench: DraBench, manifest: Manifest, over: asyncio.Event,
     return turns
 
 
-async def _persistently(ask: Callable[[], Awaitable[_T]], failed: _Refusals) -> _T:
+async def _persistently(ask: Callable[[], Awaitable[_T]], failed: _Rejections) -> _T:
     """The answer that kubelet gets in the end, after as many tries as it needs. `failed` gets the others."""
     while True:
         try:
             return await ask()
-        except (CallFailed, KubeletRefusal) as refusal:
-            failed.append(refusal)
+        except (CallFailed, KubeletRefusal) as rejection:
+            failed.append(rejection)
             await asyncio.sleep(0.02)
 
 

@@ -30,7 +30,7 @@ def manager_directory_below_a_file(bench: DraBench) -> dict[str, str]:
     return {"VGPU_MANAGER_DIR": f"{bench.node.root}/file/m"}
 
 
-def manager_directory_refuses(bench: DraBench) -> dict[str, str]:
+def manager_directory_rejects(bench: DraBench) -> dict[str, str]:
     return {"VGPU_MANAGER_DIR": "/proc", "VGPU_HOST_MANAGER_DIR": "/proc"}
 
 
@@ -99,7 +99,7 @@ def cdi_directory_is_a_file(bench: DraBench) -> dict[str, str]:
         (no_kubelet_directory, ("cannot create", "/kubelet/plugins/manager.nvidia.com", "No such file", "--kubelet-dir")),
         (no_plugins_registry, ("manager.nvidia.com-reg.sock", "No such file")),
         (manager_directory_below_a_file, ("/file/m", "Not a directory", "--manager-dir")),
-        (manager_directory_refuses, ("cannot initialize the manager directory", "/proc/claims", "ENOENT")),
+        (manager_directory_rejects, ("cannot initialize the manager directory", "/proc/claims", "ENOENT")),
         (no_manager_directory, ("cannot find", "/absent", "No such file", "--manager-dir")),
         (another_host_view, ("--manager-dir", "is not the host's", "--host-manager-dir")),
         (relative_path, ("--cdi-dir is 'var/run/cdi'", "expected an absolute path")),

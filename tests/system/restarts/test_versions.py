@@ -36,11 +36,11 @@ async def test_nri_plugin_that_does_not_say_whom_a_start_is_about_cannot_start_w
 ) -> None:
     before = trees.stamps(*eager_bench.roots)
 
-    with pytest.raises(GRPCError) as refusal:
+    with pytest.raises(GRPCError) as rejection:
         await eager_bench.record_start(WARM)
 
-    assert refusal.value.status is Status.PERMISSION_DENIED
-    assert f"container {WARM.runtime_id[:12]} has no partition" in (refusal.value.message or "")
+    assert rejection.value.status is Status.PERMISSION_DENIED
+    assert f"container {WARM.runtime_id[:12]} has no partition" in (rejection.value.message or "")
     assert trees.stamps(*eager_bench.roots) == before
 
 

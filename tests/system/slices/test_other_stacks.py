@@ -52,7 +52,7 @@ async def start(bench: DraBench, server: ApiServer) -> None:
     await server.until(lambda: server.watches == 1)
 
 
-async def refusal(bench: DraBench, claim: Manifest) -> str:
+async def rejection(bench: DraBench, claim: Manifest) -> str:
     """Why the claim was not prepared. Empty if it was."""
     (answer,) = (await bench.answers(kubelet_claim(claim))).values()
     return answer.error
@@ -60,10 +60,10 @@ async def refusal(bench: DraBench, claim: Manifest) -> str:
 
 async def test_a_new_claim_notices_a_device_plugin_that_came_a_moment_ago(idle_bench: DraBench, server: ApiServer) -> None:
     await start(idle_bench, server)
-    assert await refusal(idle_bench, EARLIER) == ""
+    assert await rejection(idle_bench, EARLIER) == ""
     server.nodes.capacity["nvidia.com/gpu"] = "8"
 
-    assert f"000000000005 is unavailable to new claims: {PLUGIN}" in await refusal(idle_bench, LATER)
+    assert f"000000000005 is unavailable to new claims: {PLUGIN}" in await rejection(idle_bench, LATER)
 
     await server.until(lambda: len(tainted(server)) == 16)
     assert set(tainted(server).values()) == {"nvidia.com_gpu:NoSchedule"}
@@ -80,7 +80,7 @@ async def test_gpus_of_device_plugin_are_not_published_for_claims(idle_bench: Dr
     idle_bench.dra.environment["VGPU_DEVICE_PLUGIN_GPUS"] = "5"
     await start(idle_bench, server)
 
-    assert "advertises it as nvidia.com/gpu" in await refusal(idle_bench, EARLIER)
+    assert "advertises it as nvidia.com/gpu" in await rejection(idle_bench, EARLIER)
 
     owners = (await idle_bench.dra.debug("state"))["owners"]
     assert [uuid for uuid, owner in owners.items() if owner == "device-plugin"] == [GPU5]
@@ -93,11 +93,11 @@ async def test_a_gpu_stays_with_its_pod_also_while_kubelet_has_no_time_to_tell(b
     bench.kubelet.pod_resources.note(KubeletPod(namespace="a", name="a", containers={"train": ()}, plugin_devices=devices))
     server.nodes.capacity["nvidia.com/gpu"] = "0"
     await start(bench, server)
-    assert "uses it as nvidia.com/gpu" in await refusal(bench, EARLIER)
+    assert "uses it as nvidia.com/gpu" in await rejection(bench, EARLIER)
 
     bench.kubelet.pod_resources.fails_with = Status.RESOURCE_EXHAUSTED
 
-    assert "uses it as nvidia.com/gpu" in await refusal(bench, EARLIER)
+    assert "uses it as nvidia.com/gpu" in await rejection(bench, EARLIER)
 
 
 @pytest.mark.parametrize("unavailable", ["kubelet", "API server"])
@@ -122,18 +122,18 @@ async def test_a_gpu_that_a_pod_holds_is_tainted_after_a_failed_check_at_startup
 
 async def test_another_dra_driver_has_its_gpus_to_itself_until_it_leaves(idle_bench: DraBench, server: ApiServer) -> None:
     await start(idle_bench, server)
-    assert await refusal(idle_bench, EARLIER) == ""
+    assert await rejection(idle_bench, EARLIER) == ""
 
     server.put(slice_of("gpu.nvidia.com", GPU5))
 
     await server.until(lambda: tainted(server) == dict.fromkeys(("vgpu-5", "gpu-5"), "gpu.nvidia.com:NoSchedule"))
-    assert f"000000000005 is unavailable to new claims: {NVIDIA}" in await refusal(idle_bench, LATER)
-    assert await refusal(idle_bench, EARLIER) == ""
+    assert f"000000000005 is unavailable to new claims: {NVIDIA}" in await rejection(idle_bench, LATER)
+    assert await rejection(idle_bench, EARLIER) == ""
 
     server.change("node-a-gpu.nvidia.com-x7k2p", lambda document: document["spec"].pop("devices"))
 
     await server.until(lambda: tainted(server) == {})
-    assert await refusal(idle_bench, LATER) == ""
+    assert await rejection(idle_bench, LATER) == ""
     assert [name for name in await idle_bench.dra.metrics() if name.startswith("vgpu_dra_other_gpu_stacks")] == []
 
 

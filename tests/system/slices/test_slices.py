@@ -60,13 +60,13 @@ async def test_a_node_that_may_not_publish_is_not_ready_and_says_why(bench: DraB
     server.fail_next("create", 403, times=10_000)
     bench.dra.start()
 
-    async def is_refused() -> bool:
+    async def is_rejected() -> bool:
         try:
             return (await bench.dra.metrics()).get('vgpu_dra_slice_failures_total{reason="refused"}', 0) >= 4
         except OSError:
             return False  # it does not listen yet
 
-    await polling.until(is_refused)
+    await polling.until(is_rejected)
     status, reason = await bench.dra.answer("/readyz")
     assert status == 503
     assert re.search(r"ResourceSlices are not published: .* POST .*: 403", reason)

@@ -100,10 +100,10 @@ async def test_free_lock_is_taken_by_who_was_told_to_stop_too_late(tmp_path: Pat
 
 
 async def test_lock_that_cannot_be_made_is_a_sentence(tmp_path: Path) -> None:
-    with pytest.raises(StartFailed) as refusal:
+    with pytest.raises(StartFailed) as rejection:
         await locks.hold_for_life(tmp_path / "none/lock", on_wait=lambda: None)
 
-    assert str(refusal.value) == f"cannot open lock {tmp_path}/none/lock: No such file or directory"
+    assert str(rejection.value) == f"cannot open lock {tmp_path}/none/lock: No such file or directory"
 
 
 async def test_lock_that_is_a_link_is_rejected(tmp_path: Path) -> None:

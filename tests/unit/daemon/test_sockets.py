@@ -61,10 +61,10 @@ def test_path_is_never_missing_while_a_successor_takes_it(short_dir: Path) -> No
 
 
 def test_path_too_long_for_a_socket_is_a_sentence_that_names_the_option() -> None:
-    with pytest.raises(BadUsage) as refusal:
+    with pytest.raises(BadUsage) as rejection:
         sockets.check_path(Path("/run/ä") / ("d" * 93) / "s.sock", option="run-dir")
 
-    assert str(refusal.value) == (
+    assert str(rejection.value) == (
         f"socket path /run/ä/{'d' * 93}/s.sock has 108 bytes; a unix socket allows at most 107; choose a shorter --run-dir"
     )
 
@@ -105,10 +105,10 @@ def test_a_socket_with_a_full_backlog_is_not_dead(short_dir: Path) -> None:
 
 
 def test_missing_directory_is_a_sentence(short_dir: Path) -> None:
-    with pytest.raises(StartFailed) as refusal:
+    with pytest.raises(StartFailed) as rejection:
         sockets.publish(short_dir / "none/s.sock", mode=0o600)
 
-    assert str(refusal.value) == f"cannot publish socket {short_dir}/none/s.sock: No such file or directory"
+    assert str(rejection.value) == f"cannot publish socket {short_dir}/none/s.sock: No such file or directory"
 
 
 def test_rejected_publication_leaves_nothing(short_dir: Path) -> None:

@@ -124,10 +124,10 @@ def test_operator_sets_the_poll_interval_and_the_xids_that_count() -> None:
     ],
 )
 def test_value_of_another_form_is_one_sentence(argument: str, words: str) -> None:
-    with pytest.raises(BadUsage) as refusal:
+    with pytest.raises(BadUsage) as rejection:
         parse_config([argument], {})
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words
 
 
 def test_the_startup_taint_cannot_be_removed_without_an_api_server() -> None:

@@ -76,19 +76,19 @@ def test_gates_are_read_as_kubernetes_reads_them_and_the_last_entry_of_a_name_co
     ],
 )
 def test_invalid_feature_gates_are_rejected_with_the_reason(text: str, words: str) -> None:
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         parse_feature_gates(text)
 
-    assert str(refusal.value).startswith(words)
-    assert ";" not in str(refusal.value)
+    assert str(rejection.value).startswith(words)
+    assert ";" not in str(rejection.value)
 
 
 def test_every_fault_is_in_one_message_in_a_fixed_order() -> None:
     text = "PassthroughSupport=true,Off,MPSSupport=true,DeviceMetadata=true,DynamicMIG=true,ConsumableShares=true,Foo=true"
-    with pytest.raises(BadUsage) as refusal:
+    with pytest.raises(BadUsage) as rejection:
         parse_config([f"--feature-gates={text}"], {})
 
-    option, _, faults = str(refusal.value).partition("': ")
+    option, _, faults = str(rejection.value).partition("': ")
     assert option == f"--feature-gates is '{text}"
     assert [fault.partition(" (expected")[0].partition(": this version")[0] for fault in faults.split("; ")] == [
         "'Off' is not of the form Name=true or Name=false",
@@ -107,10 +107,10 @@ def test_nvidias_sharing_gates_are_accepted_and_change_no_rule(gate: str) -> Non
 
 
 def test_unimplemented_feature_gate_is_never_suggested_as_a_remedy() -> None:
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         parse_feature_gates("VGPUSupport=false,DeviceMetadata=true,PassthroughSupport=true")
 
-    assert str(refusal.value).split("; ")[2:] == [
+    assert str(rejection.value).split("; ")[2:] == [
         "NRISupport requires VGPUSupport, which is disabled: enable both or disable both",
         "DevicePluginClientMode requires VGPUSupport, which is disabled: enable both or disable both",
     ]

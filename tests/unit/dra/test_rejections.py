@@ -621,7 +621,7 @@ ROWS = {
 }
 
 
-def refused(refuse: Refuse) -> VgpuError:
+def rejected(refuse: Refuse) -> VgpuError:
     with pytest.raises(VgpuError) as refusal:
         refuse()
     return refusal.value
@@ -631,7 +631,7 @@ def refused(refuse: Refuse) -> VgpuError:
 def test_rejection_tells_the_author_of_the_pod_what_to_do(situation: str) -> None:
     refuse, who, sentence = ROWS[situation]
 
-    said = str(refused(refuse))
+    said = str(rejected(refuse))
 
     assert said in (f"{who} {sentence}", f"{who}: {sentence}", sentence)
     # Neither an option nor a feature gate: only the operator can set them.
@@ -665,7 +665,7 @@ def _places(refusal: BaseException | None) -> Iterable[tuple[str, int]]:
 
 
 def test_every_rejection_of_these_modules_has_a_row() -> None:
-    raised = {place for refuse, _, _ in ROWS.values() for place in _places(refused(refuse))}
+    raised = {place for refuse, _, _ in ROWS.values() for place in _places(rejected(refuse))}
 
     missing = [
         f"{module.__name__}:{lines.start}"

@@ -85,9 +85,9 @@ def gpus(driver: Driver, changes: list[str], witness: Witness) -> InventoryCache
 
 
 def unknown(gpus: InventoryCache) -> str:
-    with pytest.raises(NotReady) as refusal:
+    with pytest.raises(NotReady) as rejection:
         gpus.inventory()
-    return str(refusal.value)
+    return str(rejection.value)
 
 
 async def test_inventory_is_not_ready_before_it_was_read(gpus: InventoryCache) -> None:
@@ -253,11 +253,11 @@ async def test_requested_poll_runs_immediately(gpus: InventoryCache, driver: Dri
 
 
 def test_driver_root_without_a_driver_is_said(tmp_path: Path) -> None:
-    with pytest.raises(NotReady) as refusal:
+    with pytest.raises(NotReady) as rejection:
         NvmlReader(NvmlLibrary(tmp_path)).look()
 
-    assert str(refusal.value).startswith(f"no libnvidia-ml.so.1 under {tmp_path} (--driver-root): install the NVIDIA driver")
-    assert "usr/lib64" in str(refusal.value)
+    assert str(rejection.value).startswith(f"no libnvidia-ml.so.1 under {tmp_path} (--driver-root): install the NVIDIA driver")
+    assert "usr/lib64" in str(rejection.value)
 
 
 def test_library_that_cannot_be_loaded_is_said(tmp_path: Path) -> None:

@@ -234,10 +234,10 @@ def test_configuration_of_ours_comes_with_the_allocation() -> None:
     ],
 )
 def test_unusable_claim_is_rejected(doc: dict[str, Any], kind: type[VgpuError], words: str) -> None:
-    with pytest.raises(kind) as refusal:
+    with pytest.raises(kind) as rejection:
         parse_allocation(doc, expected_uid=ClaimUid(str(CLAIM_UID)))
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words
 
 
 def reserved(*consumers: Any) -> dict[str, Any]:
@@ -273,7 +273,7 @@ def test_claim_is_reserved_for_all_pods_that_its_status_lists() -> None:
     ],
 )
 def test_malformed_consumers_are_rejected_naming_the_field(doc: dict[str, Any], words: str) -> None:
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         reserved_pods(doc)
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words

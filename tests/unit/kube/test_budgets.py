@@ -124,7 +124,7 @@ def test_the_budget_is_in_labels_of_the_namespace(labels: dict[str, str] | None,
     ],
 )
 def test_a_malformed_budget_is_rejected_with_its_label(labels: dict[str, str], words: str) -> None:
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         parse_budget({"metadata": {"name": "team-a", "labels": labels}})
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words

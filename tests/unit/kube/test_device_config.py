@@ -281,9 +281,9 @@ def test_configuration_that_names_a_request_of_another_type_is_rejected(kind: De
         if parameters["kind"] in fits:
             assert effective(entry, kind=kind) == "[0]"
             continue
-        with pytest.raises(MalformedInput) as refusal:
+        with pytest.raises(MalformedInput) as rejection:
             effective(entry, kind=kind)
-        assert str(refusal.value) == (
+        assert str(rejection.value) == (
             f"status.allocation.devices.config[0]: a {parameters['kind']} does not apply to request r, whose device is of type "
             f"{kind}; remove the configuration"
         )
@@ -354,10 +354,10 @@ def test_defaults_change_no_device(driver: str, parameters: Any, kind: DeviceKin
 def test_sharing_is_only_for_whole_gpus_of_ones_own(
     parameters: Any, kind: DeviceKind, is_admin: bool, facts: tuple[str, ...]
 ) -> None:
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         sharing_of(row(parameters), kind=kind, is_admin=is_admin)
 
-    assert str(refusal.value) == Mentions("config[0]", *facts)
+    assert str(rejection.value) == Mentions("config[0]", *facts)
     # Under NVIDIA's name the caller decides: it is an error for an alias class, and otherwise a warning.
     assert sharing_of(row(parameters, driver=NVIDIA), kind=kind, is_admin=is_admin) is None
     assert explained(parameters, kind=kind, is_admin=is_admin) == [Mentions("config[0]", *facts)]

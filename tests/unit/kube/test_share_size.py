@@ -25,10 +25,10 @@ from vgpu_state.errors import MalformedInput
     ],
 )
 def test_memory_too_small_for_a_cuda_program_is_rejected_with_a_suggestion(text: str, words: str) -> None:
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         share_size.check_memory(parse_exactly(text, field="memory"), who="request gpu")
 
-    assert str(refusal.value) == f"request gpu: {words}"
+    assert str(rejection.value) == f"request gpu: {words}"
 
 
 @pytest.mark.parametrize(
@@ -41,10 +41,10 @@ def test_memory_too_small_for_a_cuda_program_is_rejected_with_a_suggestion(text:
     ],
 )
 def test_less_than_a_percent_of_compute_is_rejected_with_a_suggestion(text: str, words: str) -> None:
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         share_size.check_cores(parse_exactly(text, field="cores"), who="request gpu")
 
-    assert str(refusal.value) == f"request gpu: {words}"
+    assert str(rejection.value) == f"request gpu: {words}"
 
 
 def test_the_least_share_and_a_percent_and_a_half_are_accepted() -> None:

@@ -63,8 +63,8 @@ def test_who_may_not_see_all_gets_what_is_in_their_namespace(cluster: Any) -> No
 
 
 def test_errors_include_the_servers_message(cluster: Any) -> None:
-    refused = {"kind": "Status", "code": 500, "reason": "InternalError", "message": "etcdserver: request timed out"}
-    with cluster(objects={"pods": []}, answers={"/api/v1/nodes/a": refused, "/version": "nonsense"}) as api:
+    rejected = {"kind": "Status", "code": 500, "reason": "InternalError", "message": "etcdserver: request timed out"}
+    with cluster(objects={"pods": []}, answers={"/api/v1/nodes/a": rejected, "/version": "nonsense"}) as api:
         with pytest.raises(NotFound, match='pods "nobody" not found'):
             api.get_mine("pods", "nobody")
         with pytest.raises(ApiFailed, match="etcdserver: request timed out"):

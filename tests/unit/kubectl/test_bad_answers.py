@@ -79,7 +79,7 @@ def test_no_text_of_others_commands_the_terminal(terminal: Terminal, arguments: 
 
 
 def test_error_message_cannot_send_control_sequences_to_the_terminal(terminal: Terminal) -> None:
-    refused = {"kind": "Status", "code": 500, "reason": "InternalError", "message": _COMMANDS}
-    terminal.answers["/api/v1/namespaces/default/pods/trainer"] = refused
+    rejected = {"kind": "Status", "code": 500, "reason": "InternalError", "message": _COMMANDS}
+    terminal.answers["/api/v1/namespaces/default/pods/trainer"] = rejected
 
     assert terminal.type("why", "trainer").stderr.startswith(f"kubectl vgpu: {_SHOWN}")

@@ -87,8 +87,8 @@ def test_objects_have_the_fields_that_no_command_shows(terminal: Terminal, tmp_p
 
 def test_what_doctor_says_has_no_tokens(terminal: Terminal, tmp_path: Path) -> None:
     terminal.objects["pods"] = [our_pod("dra-plugin", node="node-a", port=9401, is_ready=False)]
-    refused = {"status": 503, "text": f"the API server refused\n{_TOKEN}"}
-    terminal.answers[program.proxied("dra-plugin", 9401, "readyz")] = refused
+    rejected = {"status": 503, "text": f"the API server refused\n{_TOKEN}"}
+    terminal.answers[program.proxied("dra-plugin", 9401, "readyz")] = rejected
 
     terminal.type("bundle", f"--file={tmp_path}/case.tar.gz")
 
@@ -109,8 +109,8 @@ def test_a_log_that_only_looks_like_tokens_is_kept_and_takes_no_hours() -> None:
 
 
 def test_an_archive_that_cannot_be_finished_is_removed(terminal: Terminal, tmp_path: Path) -> None:
-    refused = {"kind": "Status", "code": 500, "reason": "InternalError", "message": "etcdserver: request timed out"}
-    terminal.answers["/apis/resource.k8s.io/v1/resourceclaimtemplates"] = refused
+    rejected = {"kind": "Status", "code": 500, "reason": "InternalError", "message": "etcdserver: request timed out"}
+    terminal.answers["/apis/resource.k8s.io/v1/resourceclaimtemplates"] = rejected
 
     shown = terminal.type("bundle", f"--file={tmp_path}/case.tar.gz")
 

@@ -33,7 +33,7 @@ def registration_socket(kubelet_dir: Path) -> Path:
     return kubelet_dir / "plugins_registry" / "r.sock"
 
 
-async def first_refusal(
+async def first_rejection(
     kubelet_dir: Path,
     info: pluginregistration.PluginInfo,
     *,
@@ -110,7 +110,7 @@ async def test_only_sockets_that_are_not_hidden_are_found(kubelet_dir: Path) -> 
 async def test_get_info_answered_after_one_second_is_rejected(kubelet_dir: Path) -> None:
     info = sample.plugin_info("/a.sock", "v1.DRAPlugin")
 
-    reason, statuses = await first_refusal(kubelet_dir, info, before_info=asyncio.Event().wait)
+    reason, statuses = await first_rejection(kubelet_dir, info, before_info=asyncio.Event().wait)
 
     # The description is ours or the server's: both watch the same deadline.
     assert reason.startswith("GetInfo: rpc error: code = DeadlineExceeded desc = ")
@@ -121,7 +121,7 @@ async def test_get_info_that_fails_is_rejected(kubelet_dir: Path) -> None:
     async def fail() -> None:
         raise GRPCError(Status.INTERNAL, "no")
 
-    reason, _ = await first_refusal(kubelet_dir, sample.plugin_info("/a.sock", "v1.DRAPlugin"), before_info=fail)
+    reason, _ = await first_rejection(kubelet_dir, sample.plugin_info("/a.sock", "v1.DRAPlugin"), before_info=fail)
 
     assert reason == "GetInfo: rpc error: code = Internal desc = no"
 
@@ -131,7 +131,7 @@ async def test_plugin_of_another_type_is_rejected(kubelet_dir: Path) -> None:
         type="DevicePlugin", name=DRIVER, endpoint="/a.sock", supported_versions=["v1.DRAPlugin"]
     )
 
-    reason, statuses = await first_refusal(kubelet_dir, info)
+    reason, statuses = await first_rejection(kubelet_dir, info)
 
     expected = (
         "RegisterPlugin error -- no handler registered for plugin type: DevicePlugin "
@@ -157,7 +157,7 @@ async def test_plugin_of_another_type_is_rejected(kubelet_dir: Path) -> None:
 async def test_invalid_plugin_info_is_rejected_and_the_plugin_is_notified(
     kubelet_dir: Path, driver: str, endpoint: str, versions: list[str], words: str
 ) -> None:
-    reason, statuses = await first_refusal(kubelet_dir, sample.plugin_info(endpoint, *versions, driver=driver))
+    reason, statuses = await first_rejection(kubelet_dir, sample.plugin_info(endpoint, *versions, driver=driver))
 
     assert reason.startswith("RegisterPlugin error -- plugin validation failed with err: ")
     assert words in reason
@@ -167,7 +167,7 @@ async def test_invalid_plugin_info_is_rejected_and_the_plugin_is_notified(
 async def test_release_1_33_rejects_a_plugin_of_v1_only(kubelet_dir: Path) -> None:
     info = sample.plugin_info("/a.sock", "v1.DRAPlugin")
 
-    reason, _ = await first_refusal(kubelet_dir, info, release="1.33")
+    reason, _ = await first_rejection(kubelet_dir, info, release="1.33")
 
     assert "none of the gRPC services ['v1.DRAPlugin'] of gpu.example.com are supported" in reason
 
@@ -181,7 +181,7 @@ async def test_endpoint_of_another_instance_is_rejected_until_the_socket_is_recr
         await first_served.enter_async_context(sample.served(registry / "1.sock", first))
         await kubelet.registered(DRIVER)
         async with sample.served(registry / "2.sock", second):
-            (_, refused) = await kubelet.registrations_reach(2)
+            (_, rejected) = await kubelet.registrations_reach(2)
             await first_served.aclose()
             async with sample.served(registry / "3.sock", retried):
                 await kubelet.until(lambda: retried.info_calls == 4)
@@ -193,7 +193,7 @@ async def test_endpoint_of_another_instance_is_rejected_until_the_socket_is_recr
         "RegisterPlugin error -- plugin registration failed with err: "
         "endpoint /a.sock already registered for DRA driver plugin gpu.example.com"
     )
-    assert refused == Refused(socket=str(registry / "2.sock"), reason=expected)
+    assert rejected == Refused(socket=str(registry / "2.sock"), reason=expected)
     assert calls_before == 1
     assert accepted.socket == str(registry / "2.sock")
     assert second.statuses == [(False, expected), (True, "")]

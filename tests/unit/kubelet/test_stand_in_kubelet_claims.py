@@ -125,10 +125,10 @@ RIGHT = dra_v1.NodePrepareResourceResponse(devices=[sample.device(UID_A)])
 )
 async def test_invalid_prepare_response_is_rejected(kubelet_dir: Path, answer: sample.PrepareResponder, reason: str) -> None:
     async with sample.registered(kubelet_dir, sample.ServiceV1(answer)) as kubelet:
-        with pytest.raises(KubeletRefusal) as refusal:
+        with pytest.raises(KubeletRefusal) as rejection:
             await kubelet.prepare(DRIVER, [CLAIM_A])
 
-        assert refusal.value.reason == reason
+        assert rejection.value.reason == reason
         with pytest.raises(KubeletRefusal, match="it is not prepared"):
             kubelet.container_cdi_ids(UID_A, None)
 
@@ -153,10 +153,10 @@ async def test_invalid_prepare_response_is_rejected(kubelet_dir: Path, answer: s
 async def test_malformed_cdi_id_is_rejected(kubelet_dir: Path, cdi_id: str) -> None:
     service = sample.ServiceV1(answering(a=entry_with(cdi_device_ids=[cdi_id])))
     async with sample.registered(kubelet_dir, service) as kubelet:
-        with pytest.raises(KubeletRefusal) as refusal:
+        with pytest.raises(KubeletRefusal) as rejection:
             await kubelet.prepare(DRIVER, [CLAIM_A])
 
-        assert refusal.value.reason == f"device gpu-0 of ResourceClaim claim-a: {cdi_id!r} is not a CDI device id"
+        assert rejection.value.reason == f"device gpu-0 of ResourceClaim claim-a: {cdi_id!r} is not a CDI device id"
 
 
 async def test_first_error_of_a_batch_ends_it(kubelet_dir: Path) -> None:
@@ -227,8 +227,8 @@ async def test_invalid_unprepare_response_is_rejected_and_the_claim_stays(
 ) -> None:
     async with sample.registered(kubelet_dir, sample.ServiceV1(unprepare=answer)) as kubelet:
         await kubelet.prepare(DRIVER, [CLAIM_A])
-        with pytest.raises(KubeletRefusal) as refusal:
+        with pytest.raises(KubeletRefusal) as rejection:
             await kubelet.unprepare(DRIVER, [CLAIM_A])
 
-        assert refusal.value.reason == reason
+        assert rejection.value.reason == reason
         assert kubelet.container_cdi_ids(UID_A, None) == [f"gpu.example.com/claim={UID_A}-gpu"]

@@ -223,10 +223,10 @@ async def test_container_with_too_long_an_environment_is_rejected_only_with_a_gr
     variables = tuple(f"{number}=" for number in range(1 << 16))
 
     foreign = await attached.call("CreateContainer", messages.create(env=variables))
-    refused = await attached.call("CreateContainer", messages.create("b" * 64, env=(*variables, messages.GRANT)))
+    rejected = await attached.call("CreateContainer", messages.create("b" * 64, env=(*variables, messages.GRANT)))
 
     assert foreign == Response()
-    assert (refused.code, refused.message) == (
+    assert (rejected.code, rejected.message) == (
         9,
         "CreateContainer: container team-a/train-0/train has 65538 environment variables; a container with a share of a GPU may "
         "have 65536; use fewer, or a file",

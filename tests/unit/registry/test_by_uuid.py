@@ -77,7 +77,7 @@ async def test_what_is_told_of_a_registration_has_the_claim_and_never_the_uuid(
     dra.prepare(CONTAINER, register_uuid=UUID)
     node.runs(CONTAINER, [ME])
     await register(channel, CONTAINER, said=UUID_ALONE)
-    await _refusal(channel, UUID_ALONE | {"container_name": "sidecar"})
+    await _rejection(channel, UUID_ALONE | {"container_name": "sidecar"})
 
     _, history = await node.debug("/debug/registrations")
     _, metrics = await node.debug("/metrics")
@@ -138,7 +138,7 @@ async def test_containers_that_take_turns_register_without_a_name(node: Registry
 async def test_an_unknown_uuid_alone_is_rejected_immediately(node: RegistryNode, dra: DraStandIn, channel: Channel) -> None:
     node.runs(CONTAINER, [ME])
 
-    assert await _refusal(channel, UUID_ALONE) == (
+    assert await _rejection(channel, UUID_ALONE) == (
         Status.PERMISSION_DENIED,
         "dra-plugin rejected the register_uuid: no claim of this node has a partition with it",
     )
@@ -173,11 +173,11 @@ async def test_uuid_that_another_live_container_uses_is_rejected_until_that_cont
     node.runs(second, [ME])
     await register(other_channel, CONTAINER, said=UUID_AND_NAMES)
 
-    refusals = [await _refusal(channel, said) for said in (UUID_ALONE, UUID_AND_NAMES)]
+    rejections = [await _rejection(channel, said) for said in (UUID_ALONE, UUID_AND_NAMES)]
     node.populate(CONTAINER.cgroup, [])
     await register(channel, CONTAINER, said=UUID_ALONE)
 
-    assert refusals == 2 * [
+    assert rejections == 2 * [
         (
             Status.FAILED_PRECONDITION,
             "partition cg-0123456789ab of claim 00000001-3333-4333-8333-333333333333 is held by "
@@ -195,9 +195,9 @@ async def test_a_uuid_copied_to_another_pod_binds_nothing(node: RegistryNode, dr
     dra.prepare(CONTAINER, register_uuid=UUID)
     node.runs(attacker, [ME])
 
-    alone = await _refusal(channel, UUID_ALONE)
-    as_the_victim = await _refusal(channel, UUID_AND_NAMES)
-    as_itself = await _refusal(channel, UUID_AND_NAMES, container=attacker, timeout_s=1.0)
+    alone = await _rejection(channel, UUID_ALONE)
+    as_the_victim = await _rejection(channel, UUID_AND_NAMES)
+    as_itself = await _rejection(channel, UUID_AND_NAMES, container=attacker, timeout_s=1.0)
 
     other_pod = (
         "dra-plugin rejected the register_uuid: it is of a claim of pod 00000001-1111-4111-8111-111111111111, not of pod "
@@ -218,7 +218,7 @@ async def test_call_that_continues_by_its_names_no_longer_requests_its_uuid(
 ) -> None:
     node.runs(CONTAINER, [ME])
 
-    await _refusal(channel, {"register_uuid": UNKNOWN}, timeout_s=1.0)
+    await _rejection(channel, {"register_uuid": UNKNOWN}, timeout_s=1.0)
 
     _, (entry,) = await node.debug("/debug/registrations")
     assert entry["attempts"] > 1
@@ -267,7 +267,7 @@ async def test_a_call_at_its_deadline_is_unavailable_with_the_last_reason(
     node.runs(CONTAINER, [ME])
     dra.refusal = GRPCError(Status.UNAVAILABLE, "waiting for the writer lock")
 
-    refusal = await _refusal(channel, UUID_ALONE, timeout_s=1.0)
+    refusal = await _rejection(channel, UUID_ALONE, timeout_s=1.0)
 
     assert refusal == (Status.UNAVAILABLE, "waiting for the writer lock")
     _, (entry,) = await node.debug("/debug/registrations")
@@ -279,7 +279,7 @@ async def test_a_fault_of_dra_plugin_ends_the_call(node: RegistryNode, dra: DraS
     node.runs(CONTAINER, [ME])
     dra.refusal = GRPCError(Status.INTERNAL, "cannot write binding.json: ENOSPC")
 
-    assert await _refusal(channel, UUID_ALONE) == (
+    assert await _rejection(channel, UUID_ALONE) == (
         Status.INTERNAL,
         f"dra-plugin cannot bind a partition to container {CONTAINER.runtime_id}: cannot write binding.json: ENOSPC",
     )
@@ -310,9 +310,9 @@ async def test_rejection_is_shared_only_by_callers_with_the_same_request(
     dra.refusal = GRPCError(Status.UNAVAILABLE, "waiting for the writer lock")
 
     async with asyncio.TaskGroup() as tasks:
-        liar = tasks.create_task(_refusal(other_channel, UUID_ALONE | {"register_uuid": UNKNOWN}))
+        liar = tasks.create_task(_rejection(other_channel, UUID_ALONE | {"register_uuid": UNKNOWN}))
         await node.until_held(1, reason="waiting for the writer lock")
-        misnamed = tasks.create_task(_refusal(other_channel, UUID_ALONE | {"container_name": "sidecar"}))
+        misnamed = tasks.create_task(_rejection(other_channel, UUID_ALONE | {"container_name": "sidecar"}))
         await node.until_held(2, reason="waiting for the writer lock")
         tasks.create_task(register(channel, CONTAINER, said=UUID_ALONE))
         await node.until_held(3, reason="waiting for the writer lock")
@@ -334,7 +334,7 @@ async def test_caller_whose_pid_was_reused_fails_no_other_caller(
     dra.refusal = GRPCError(Status.UNAVAILABLE, "waiting for the writer lock")
 
     async with asyncio.TaskGroup() as tasks:
-        ended = tasks.create_task(_refusal(other_channel, UUID_ALONE))
+        ended = tasks.create_task(_rejection(other_channel, UUID_ALONE))
         await node.until_held(1, reason="waiting for the writer lock")
         tasks.create_task(register(channel, CONTAINER, said=UUID_ALONE))
         await node.until_held(2, reason="waiting for the writer lock")
@@ -350,14 +350,14 @@ class _Older:
     """A dra-plugin that knows no register UUIDs."""
 
     def __mapping__(self) -> dict[str, Handler]:
-        async def refuse(_: object) -> None:
+        async def reject(_: object) -> None:
             raise GRPCError(Status.UNAVAILABLE, "starting")
 
         route = "/vgpu.registrations.v1.Registrations/RecordPids"
-        return {route: Handler(refuse, Cardinality.UNARY_UNARY, RecordPidsRequest, RecordPidsResponse)}
+        return {route: Handler(reject, Cardinality.UNARY_UNARY, RecordPidsRequest, RecordPidsResponse)}
 
 
-async def _refusal(
+async def _rejection(
     channel: Channel, said: Mapping[str, str], *, container: NodeContainer = CONTAINER, timeout_s: float = 12.0
 ) -> tuple[Status, str | None]:
     with pytest.raises(GRPCError) as caught:

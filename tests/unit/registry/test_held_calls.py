@@ -98,7 +98,7 @@ async def test_a_drain_answers_held_calls_before_its_end(
     parts.server.listen(sockets.publish(node.socket, mode=0o666))
 
     async with asyncio.TaskGroup() as tasks:
-        call = tasks.create_task(_refusal(channel))
+        call = tasks.create_task(_rejection(channel))
         async with asyncio.timeout(5):
             while not parts.service.held():
                 await asyncio.sleep(0.01)
@@ -114,7 +114,7 @@ async def test_a_drain_answers_held_calls_before_its_end(
     )
 
 
-async def _refusal(channel: Channel) -> tuple[Status, str | None]:
+async def _rejection(channel: Channel) -> tuple[Status, str | None]:
     with pytest.raises(GRPCError) as caught:
         await register(channel, CONTAINER)
     return caught.value.status, caught.value.message

@@ -120,7 +120,7 @@ async def test_caller_without_a_binding_does_not_get_the_partition_of_its_socket
     node.bind(holder)
     node.runs(LAZY, [ME])
 
-    with pytest.raises(GRPCError, match="no partition is bound") as refusal:
+    with pytest.raises(GRPCError, match="no partition is bound") as rejection:
         await _register(_socket_of(node, opened, holder), LAZY)
 
-    assert (refusal.value.status, dra.requests) == (Status.UNAVAILABLE, [])
+    assert (rejection.value.status, dra.requests) == (Status.UNAVAILABLE, [])

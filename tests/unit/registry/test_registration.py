@@ -187,7 +187,7 @@ async def test_a_caller_that_disconnects_leaves_nothing(node: RegistryNode, chan
     node.runs(CONTAINER, [ME])
 
     async with asyncio.TaskGroup() as tasks:
-        call = tasks.create_task(_refusal(channel))
+        call = tasks.create_task(_rejection(channel))
         await node.until_held(1)
         call.cancel()
     await node.until_none_held()
@@ -201,7 +201,7 @@ async def test_debug_and_metrics_tell_what_happened(node: RegistryNode, channel:
     node.runs(CONTAINER, [ME])
     node.bind(CONTAINER)
     await register(channel, CONTAINER)
-    await _refusal(channel, {"pod_uid": "99999999-1111-4111-8111-111111111111"})
+    await _rejection(channel, {"pod_uid": "99999999-1111-4111-8111-111111111111"})
 
     _, history = await node.debug("/debug/registrations")
     _, index = await node.debug("/debug/index")
@@ -223,7 +223,7 @@ async def _register_apart(node: RegistryNode) -> None:
     await calls.register(node.socket, pod_uid=CONTAINER.pod_uid, container=CONTAINER.name)
 
 
-async def _refusal(channel: Channel, said: Mapping[str, str] | None = None) -> tuple[Status, str | None]:
+async def _rejection(channel: Channel, said: Mapping[str, str] | None = None) -> tuple[Status, str | None]:
     with pytest.raises(GRPCError) as caught:
         await register(channel, CONTAINER, said=said)
     return caught.value.status, caught.value.message

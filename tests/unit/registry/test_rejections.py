@@ -154,7 +154,7 @@ async def test_a_pid_that_now_belongs_to_another_process_is_rejected(node: Regis
     node.runs(CONTAINER, [ME])
 
     async with asyncio.TaskGroup() as tasks:
-        call = tasks.create_task(_refusal(channel))
+        call = tasks.create_task(_rejection(channel))
         await node.until_held(1, reason="no partition is bound")
         node.process(ME, CONTAINER.cgroup, ticks=2000)
         node.bind(CONTAINER)
@@ -168,13 +168,13 @@ async def test_more_than_a_thousand_processes_are_rejected(node: RegistryNode, d
     node.populate(CONTAINER.cgroup, [ME, *range(4000000, 4001000)])
     node.bind(CONTAINER)
 
-    refusal = await _refusal(channel)
+    refusal = await _rejection(channel)
 
     assert refusal == (Status.PERMISSION_DENIED, Mentions("container main has 1001 processes", "1000"))
     assert dra.requests == []
 
 
-async def _refusal(channel: Channel, said: Mapping[str, str] | None = None) -> tuple[Status, str | None]:
+async def _rejection(channel: Channel, said: Mapping[str, str] | None = None) -> tuple[Status, str | None]:
     with pytest.raises(GRPCError) as caught:
         await register(channel, CONTAINER, said=said)
     return caught.value.status, caught.value.message

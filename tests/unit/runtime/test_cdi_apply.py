@@ -39,12 +39,12 @@ def _mount(destination: str, source: str = "/src") -> dict[str, Any]:
 def test_missing_devices_are_all_named(tmp_path: Path) -> None:
     _write(tmp_path, "a.json", {"one": {"env": ["A=1"]}})
 
-    with pytest.raises(documents.RefusedConfig) as refusal:
+    with pytest.raises(documents.RefusedConfig) as rejection:
         cdi_apply.inject(
             _config(), cdi_apply.read_folder(tmp_path), ["vendor.test/claim=one", "vendor.test/claim=two", "other/x=y"]
         )
 
-    assert str(refusal.value) == "unresolvable CDI devices vendor.test/claim=two, other/x=y"
+    assert str(rejection.value) == "unresolvable CDI devices vendor.test/claim=two, other/x=y"
 
 
 def test_device_in_two_files_is_provided_by_neither(tmp_path: Path) -> None:
@@ -185,7 +185,7 @@ def test_node_with_numbers_of_its_own_needs_none_on_the_host() -> None:
     ],
 )
 def test_node_that_the_host_lacks_is_rejected(node: dict[str, str], reason: str) -> None:
-    with pytest.raises(documents.RefusedConfig) as refusal:
+    with pytest.raises(documents.RefusedConfig) as rejection:
         cdi_apply.apply_edits(_config(), cdi_spec.Edits(device_nodes=(cdi_spec.DeviceNode(**node),)))  # type: ignore[arg-type]  # paths and types are text
 
-    assert reason in str(refusal.value)
+    assert reason in str(rejection.value)

@@ -95,10 +95,10 @@ def test_yaml_file_reads_like_json() -> None:
     ],
 )
 def test_file_that_breaks_a_rule_is_rejected_with_the_reason(text: str, reason: str) -> None:
-    with pytest.raises(cdi_spec.InvalidCdi) as refusal:
+    with pytest.raises(cdi_spec.InvalidCdi) as rejection:
         cdi_spec.parse_json(text)
 
-    assert reason in str(refusal.value)
+    assert reason in str(rejection.value)
 
 
 @pytest.mark.parametrize(

@@ -40,9 +40,9 @@ async def test_container_sees_its_env_mounts_and_devices(isolated: StandInRuntim
     assert await isolated.sh(container, 'echo "$GREETING"') == "a = b\n"
     assert await isolated.sh(container, "cat /mnt/host/note") == "from the host\n"
     assert await isolated.sh(container, "stat -c %F:%t:%T /dev/spare") == "character special file:1:3\n"
-    refused = await isolated.exec(container, "/bin/touch", "/mnt/host/new")
-    assert refused.exit_code == 1
-    assert _is_refusal(refused.stderr, "/mnt/host/new", "Read-only file system")
+    rejected = await isolated.exec(container, "/bin/touch", "/mnt/host/new")
+    assert rejected.exit_code == 1
+    assert _is_rejection(rejected.stderr, "/mnt/host/new", "Read-only file system")
 
 
 # What util-linux says where busybox passes the kernel's word on.
@@ -101,7 +101,7 @@ async def test_read_only_root_cannot_be_written(isolated: StandInRuntime) -> Non
 
     result = await isolated.exec(container, "/bin/touch", "/new")
 
-    assert _is_refusal(result.stderr, "/new", "Read-only file system")
+    assert _is_rejection(result.stderr, "/new", "Read-only file system")
 
 
 @pytest.mark.privileged
@@ -137,7 +137,7 @@ async def test_missing_source_lets_the_create_pass_and_fails_the_start(runtime: 
     device = _write_cdi(folder, mounts=[{"hostPath": missing, "containerPath": "/etc/app", "options": ["ro", "bind"]}])
     container = await runtime.create_container(await runtime.run_pod(), ContainerSpec(cdi_devices=(device,)))
 
-    with pytest.raises(RuntimeRefused) as refusal:
+    with pytest.raises(RuntimeRefused) as rejection:
         await runtime.start(container)
 
     expected = (
@@ -145,8 +145,8 @@ async def test_missing_source_lets_the_create_pass_and_fails_the_start(runtime: 
         f'to start container process: error during container init: error mounting "{missing}" to rootfs at "/etc/app": '
         f"stat {missing}: no such file or directory"
     )
-    assert refusal.value.code is Status.UNKNOWN
-    assert refusal.value.text == expected
+    assert rejection.value.code is Status.UNKNOWN
+    assert rejection.value.text == expected
     status = await runtime.status(container)
     assert (status.state, status.exit_code, status.reason) == (ContainerState.EXITED, 128, "StartError")
     assert status.message == expected
@@ -157,10 +157,10 @@ async def test_missing_source_fails_the_start_with_mapped_paths_too(mapped: Stan
     device = _write_cdi(folder, mounts=[{"hostPath": missing, "containerPath": "/etc/app", "options": ["ro", "bind"]}])
     container = await mapped.create_container(await mapped.run_pod(), ContainerSpec(cdi_devices=(device,)))
 
-    with pytest.raises(RuntimeRefused) as refusal:
+    with pytest.raises(RuntimeRefused) as rejection:
         await mapped.start(container)
 
-    assert refusal.value.text.endswith(f'to rootfs at "/etc/app": stat {missing}: no such file or directory')
+    assert rejection.value.text.endswith(f'to rootfs at "/etc/app": stat {missing}: no such file or directory')
     assert (await mapped.status(container)).exit_code == 128
 
 
@@ -193,11 +193,11 @@ async def test_mount_point_that_a_read_only_parent_lacks_fails_the_start(isolate
 async def test_unknown_cdi_device_is_rejected_and_leaves_nothing(runtime: StandInRuntime, folder: Path) -> None:
     pod = await runtime.run_pod()
 
-    with pytest.raises(RuntimeRefused) as refusal:
+    with pytest.raises(RuntimeRefused) as rejection:
         await runtime.create_container(pod, ContainerSpec(cdi_devices=("vendor.test/gpu=nope",)))
 
-    assert refusal.value.code is Status.UNKNOWN
-    assert refusal.value.text == (
+    assert rejection.value.code is Status.UNKNOWN
+    assert rejection.value.text == (
         "failed to create containerd container: CDI device injection failed: unresolvable CDI devices vendor.test/gpu=nope"
     )
     assert await runtime.list() == ()
@@ -225,10 +225,10 @@ async def test_exec_of_a_missing_program_fails_and_the_container_keeps_running(i
 async def test_exec_past_its_timeout_fails_and_is_killed(isolated: StandInRuntime) -> None:
     container = await isolated.run_container(await isolated.run_pod())
 
-    with pytest.raises(RuntimeRefused) as refusal:
+    with pytest.raises(RuntimeRefused) as rejection:
         await isolated.exec(container, "/bin/sleep", "1000", timeout_s=0)
 
-    assert refusal.value.code is Status.DEADLINE_EXCEEDED
+    assert rejection.value.code is Status.DEADLINE_EXCEEDED
     assert "sleep 1000\n" not in await isolated.sh(container, "for p in /proc/[0-9]*; do tr '\\0' ' ' <$p/cmdline; echo; done")
 
 
@@ -290,6 +290,6 @@ async def test_containers_end_with_the_runtime(make_runtime: Any) -> None:
         os.kill(pid, 0)
 
 
-def _is_refusal(said: str, path: str, reason: str) -> bool:
+def _is_rejection(said: str, path: str, reason: str) -> bool:
     """Checks the path and the reason. busybox and coreutils word the rest differently."""
     return path in said and said.endswith(f": {reason}\n") and said.count("\n") == 1

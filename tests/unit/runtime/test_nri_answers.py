@@ -104,11 +104,11 @@ async def test_rejected_create_fails_closed_and_is_rolled_back(node: StandInRunt
         await node.nri.until_plugins(1)
         pod = await node.run_pod()
 
-        with pytest.raises(RuntimeRefused) as refused:
+        with pytest.raises(RuntimeRefused) as rejected:
             await node.create_container(pod)
 
-        assert refused.value.code is Status.FAILED_PRECONDITION
-        assert refused.value.text == (
+        assert rejected.value.code is Status.FAILED_PRECONDITION
+        assert rejected.value.text == (
             "failed to create containerd container: failed to get NRI adjustment for container: rpc error: "
             "code = FailedPrecondition desc = request gpu is held"
         )
@@ -130,12 +130,12 @@ async def test_rejected_start_fails_closed_and_nothing_has_run(node: StandInRunt
             await node.run_pod(), ContainerSpec(command=("/bin/sh", "-c", f"echo ran > {folder}/ran"))
         )
 
-        with pytest.raises(RuntimeRefused) as refused:
+        with pytest.raises(RuntimeRefused) as rejected:
             await node.start(container)
 
-        assert refused.value.code is Status.FAILED_PRECONDITION
+        assert rejected.value.code is Status.FAILED_PRECONDITION
         text = "NRI container start failed: rpc error: code = FailedPrecondition desc = a volume lies there"
-        assert refused.value.text == text
+        assert rejected.value.text == text
         assert not (folder / "ran").exists()
         assert plugin.calls[2:] == ["CreateContainer", "START_CONTAINER", "StopContainer"]
         stop = nri.StopContainerRequest.FromString(plugin.requests[4].payload).container
@@ -216,11 +216,11 @@ async def test_duplicate_in_one_response_is_rejected(node: StandInRuntime, socke
         await plugin.register()
         await node.nri.until_plugins(1)
 
-        with pytest.raises(RuntimeRefused) as refused:
+        with pytest.raises(RuntimeRefused) as rejected:
             await node.create_container(await node.run_pod())
 
-        assert refused.value.code is Status.UNKNOWN
-        assert refused.value.text.endswith(
+        assert rejected.value.code is Status.UNKNOWN
+        assert rejected.value.text.endswith(
             f'failed to get NRI adjustment for container: plugins "10-sample" and "10-sample" both tried to set {kind} /etc/app'
         )
         assert plugin.calls[-2:] == ["StopContainer", "REMOVE_CONTAINER"]

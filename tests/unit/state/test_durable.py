@@ -42,11 +42,11 @@ def test_full_disk_leaves_the_old_file_and_nothing_else(tmp_path: Path, write: C
     path = tmp_path / "file"
     path.write_bytes(b"old")
 
-    with full_disk(4096), pytest.raises(StorageFailed) as refusal:
+    with full_disk(4096), pytest.raises(StorageFailed) as rejection:
         write(path, b"x" * 5000, mode=0o600)
 
-    assert str(refusal.value) == f"cannot write {path}: EFBIG (File too large)"
-    assert (refusal.value.path, refusal.value.errno_name) == (str(path), "EFBIG")
+    assert str(rejection.value) == f"cannot write {path}: EFBIG (File too large)"
+    assert (rejection.value.path, rejection.value.errno_name) == (str(path), "EFBIG")
     assert path.read_bytes() == b"old"
     assert names(tmp_path) == ["file"]
 
@@ -82,10 +82,10 @@ def test_link_in_the_place_of_the_temporary_is_not_followed(tmp_path: Path) -> N
 def test_error_names_action_path_and_errno(tmp_path: Path, act: Callable[[Path], None], words: str) -> None:
     path = tmp_path / "none/file"
 
-    with pytest.raises(StorageFailed) as refusal:
+    with pytest.raises(StorageFailed) as rejection:
         act(path)
 
-    assert str(refusal.value) == words.format(path)
+    assert str(rejection.value) == words.format(path)
 
 
 def test_directory_that_is_there_stays_as_it_is(tmp_path: Path) -> None:

@@ -80,10 +80,10 @@ def test_request_with_an_alternative_keeps_its_slash() -> None:
     ],
 )
 def test_malformed_grant_is_rejected_naming_the_entry(key: str, value: str, words: str) -> None:
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         grants.parse_grant(key, value)
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words
 
 
 def test_nonce_is_in_no_text_of_a_grant() -> None:
@@ -101,10 +101,10 @@ def test_grants_beyond_one_more_than_a_container_can_have_are_not_even_read() ->
 def test_more_grants_than_a_container_can_have_are_rejected() -> None:
     grants.check_count(128)
 
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         grants.check_count(129)
 
-    assert str(refusal.value) == "more than 128 grants (VGPU_GRANT_…) are presented; the limit per container is 128"
+    assert str(rejection.value) == "more than 128 grants (VGPU_GRANT_…) are presented; the limit per container is 128"
 
 
 def test_long_entry_is_cut_and_stays_malformed() -> None:

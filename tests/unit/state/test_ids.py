@@ -89,11 +89,11 @@ def test_well_formed_text_is_kept_as_it_is(parse: Parser, text: str) -> None:
 def test_malformed_text_is_rejected_with_field_and_allowed_form(
     parse: Parser, good: str, field: str, allowed: str, spoil: Callable[[str], str]
 ) -> None:
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         parse(spoil(good))
 
-    assert str(refusal.value).startswith(field)
-    assert str(refusal.value).endswith(allowed)
+    assert str(rejection.value).startswith(field)
+    assert str(rejection.value).endswith(allowed)
 
 
 @pytest.mark.parametrize(
@@ -128,17 +128,17 @@ def test_text_of_another_form_is_rejected(parse: Parser, text: str) -> None:
 
 
 def test_error_escapes_control_characters_and_truncates_long_text() -> None:
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         ids.parse_claim_uid("x\n" + "y" * 100)
 
-    assert str(refusal.value) == r"claim uid is 'x\n" + "y" * 78 + "…'; expected a lower-case UUID"
+    assert str(rejection.value) == r"claim uid is 'x\n" + "y" * 78 + "…'; expected a lower-case UUID"
 
 
 def test_error_for_a_nonce_shows_only_its_length() -> None:
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         ids.parse_nonce("c0ffee00")
 
-    assert str(refusal.value) == "grant nonce of 8 characters; expected 32 lower-case hex digits"
+    assert str(rejection.value) == "grant nonce of 8 characters; expected 32 lower-case hex digits"
 
 
 def test_partition_name_joins_pod_and_container() -> None:

@@ -107,11 +107,11 @@ def test_record_that_is_a_link_is_rejected(layout: Layout, partition: Path) -> N
     record.rename(partition.parent / "moved.json")
     record.symlink_to("moved.json")
 
-    with pytest.raises(StorageFailed) as refusal:
+    with pytest.raises(StorageFailed) as rejection:
         ClaimsReader(layout).record(CLAIM_UID)
 
-    assert str(refusal.value) == f"cannot read {record}: ELOOP (Too many levels of symbolic links)"
-    assert (refusal.value.path, refusal.value.errno_name) == (str(record), "ELOOP")
+    assert str(rejection.value) == f"cannot read {record}: ELOOP (Too many levels of symbolic links)"
+    assert (rejection.value.path, rejection.value.errno_name) == (str(record), "ELOOP")
 
 
 def test_fifo_is_rejected_without_waiting_for_a_writer(tmp_path: Path) -> None:

@@ -47,7 +47,7 @@ class EventStore:
         namespace = request.match_info["namespace"]
         if namespace in self.missing_namespaces:
             return refusal(404, f'namespaces "{namespace}" not found')
-        if refused := _event_refusals(namespace, body):
+        if refused := _event_rejections(namespace, body):
             return refusal(422, f"Event is invalid: {'; '.join(refused)}")
         key = namespace, body["metadata"]["name"]
         if key in self.stored:
@@ -62,7 +62,7 @@ class EventStore:
         if key not in self.stored:
             return refusal(404, f'events "{key[1]}" not found')
         patched = {**self.stored[key], **body}
-        if refused := _event_refusals(key[0], patched):
+        if refused := _event_rejections(key[0], patched):
             return refusal(422, f"Event is invalid: {'; '.join(refused)}")
         self.stored[key] = patched
         return web.json_response(patched)
@@ -128,7 +128,7 @@ def too_many_requests(retry_after_s: int = 1) -> web.Response:
     return web.Response(status=429, text=text, headers={"Retry-After": str(retry_after_s)})
 
 
-def _event_refusals(namespace: str, event: dict[str, Any]) -> list[str]:
+def _event_rejections(namespace: str, event: dict[str, Any]) -> list[str]:
     about = event.get("involvedObject") or {}
     expected = "default" if about.get("kind") in _CLUSTER_SCOPED else about.get("namespace")
     name = event.get("metadata", {}).get("name", "")

@@ -22,9 +22,9 @@ def refusals(pod: dict[str, Any]) -> list[str]:
         *(f"metadata.{field}: Required value" for field in ("namespace", "name") if not metadata.get(field)),
         *(["metadata.uid: Invalid value"] if not _UUID.match(metadata.get("uid", "")) else []),
         *(["spec.containers: Required value"] if not spec.get("containers") else []),
-        *_entry_refusals(spec),
-        *_name_refusals(containers),
-        *(refused for path, c in containers for refused in _claim_refusals(c, known, path=f"{path}.resources.claims")),
+        *_entry_rejections(spec),
+        *_name_rejections(containers),
+        *(rejected for path, c in containers for rejected in _claim_rejections(c, known, path=f"{path}.resources.claims")),
     ]
 
 
@@ -32,14 +32,14 @@ def _numbered(spec: dict[str, Any], field: str) -> Iterable[tuple[int, dict[str,
     return enumerate(spec.get(field, ()))
 
 
-def _entry_refusals(spec: dict[str, Any]) -> Iterator[str]:
-    yield from _name_refusals((f"spec.resourceClaims[{i}]", entry) for i, entry in _numbered(spec, "resourceClaims"))
+def _entry_rejections(spec: dict[str, Any]) -> Iterator[str]:
+    yield from _name_rejections((f"spec.resourceClaims[{i}]", entry) for i, entry in _numbered(spec, "resourceClaims"))
     for i, entry in _numbered(spec, "resourceClaims"):
         if ("resourceClaimName" in entry) == ("resourceClaimTemplateName" in entry):
             yield f"spec.resourceClaims[{i}]: must specify exactly one of: `resourceClaimName`, `resourceClaimTemplateName`"
 
 
-def _name_refusals(named: Iterable[tuple[str, dict[str, Any]]]) -> Iterator[str]:
+def _name_rejections(named: Iterable[tuple[str, dict[str, Any]]]) -> Iterator[str]:
     seen: set[str] = set()
     for path, entry in named:
         name = entry.get("name", "")
@@ -48,7 +48,7 @@ def _name_refusals(named: Iterable[tuple[str, dict[str, Any]]]) -> Iterator[str]
         seen.add(name)
 
 
-def _claim_refusals(container: dict[str, Any], known: Container[Any], *, path: str) -> Iterator[str]:
+def _claim_rejections(container: dict[str, Any], known: Container[Any], *, path: str) -> Iterator[str]:
     seen: set[str] = set()
     for i, claim in enumerate(container.get("resources", {}).get("claims", ())):
         name, request = claim.get("name", ""), claim.get("request", "")

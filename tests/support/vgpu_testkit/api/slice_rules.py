@@ -41,13 +41,13 @@ def refusals(slice_: dict[str, Any], *, release: tuple[int, ...]) -> list[str]:
     if release >= (1, 35) and spec.get("devices") is not None and spec.get("sharedCounters") is not None:
         found.append("spec: only one of `sharedCounters` or `devices` is allowed")
     for i, device in enumerate(devices):
-        found += [f"spec.devices[{i}].{reason}" for reason in _device_refusals(device, release=release)]
+        found += [f"spec.devices[{i}].{reason}" for reason in _device_rejections(device, release=release)]
     if release < (1, 35):
         own = [s["name"] for s in spec.get("sharedCounters") or []]
         costs = [c["counterSet"] for d in devices for c in d.get("consumesCounters") or []]
         found += [f"spec.devices: {name} is no counter set of this slice" for name in costs if name not in own]
     return found + [
-        f"spec.sharedCounters{reason}" for reason in _budget_refusals(spec.get("sharedCounters") or [], "name", most=8)
+        f"spec.sharedCounters{reason}" for reason in _budget_rejections(spec.get("sharedCounters") or [], "name", most=8)
     ]
 
 
@@ -96,22 +96,22 @@ def _driver_is_legal(driver: str) -> bool:
     return 0 < len(driver) <= 63 and all(_LABEL.match(part) for part in driver.split("."))
 
 
-def _device_refusals(device: dict[str, Any], *, release: tuple[int, ...]) -> list[str]:
+def _device_rejections(device: dict[str, Any], *, release: tuple[int, ...]) -> list[str]:
     attributes, capacity = device.get("attributes") or {}, device.get("capacity") or {}
     found = [] if _LABEL.match(device.get("name", "")) else [f"name: Invalid value: {device.get('name')!r}"]
     if len(attributes) + len(capacity) > 32:
         found.append("attributes: Too many")
     found += [f"attributes: Invalid name: {n!r}" for n in (*attributes, *capacity) if not _C_NAME.match(n.rpartition("/")[2])]
-    found += [f"attributes[{n}]: {reason}" for n, value in attributes.items() for reason in _value_refusals(value)]
+    found += [f"attributes[{n}]: {reason}" for n, value in attributes.items() for reason in _value_rejections(value)]
     shared = bool(device.get("allowMultipleAllocations"))
     for name, entry in capacity.items():
-        found += [f"capacity[{name}]: {reason}" for reason in _capacity_refusals(entry, is_shared=shared)]
+        found += [f"capacity[{name}]: {reason}" for reason in _capacity_rejections(entry, is_shared=shared)]
     costs = device.get("consumesCounters") or []
-    found += [f"consumesCounters{reason}" for reason in _budget_refusals(costs, "counterSet", most=2)]
-    return found + _taint_refusals(device.get("taints") or [], release=release)
+    found += [f"consumesCounters{reason}" for reason in _budget_rejections(costs, "counterSet", most=2)]
+    return found + _taint_rejections(device.get("taints") or [], release=release)
 
 
-def _budget_refusals(budgets: list[dict[str, Any]], name: str, *, most: int) -> list[str]:
+def _budget_rejections(budgets: list[dict[str, Any]], name: str, *, most: int) -> list[str]:
     """Of counter sets, or of what is taken from them: both are named lists of counters."""
     names = [budget.get(name, "") for budget in budgets]
     found = [f": Too many: {len(budgets)}: must have at most {most} items"] if len(budgets) > most else []
@@ -126,7 +126,7 @@ def _budget_refusals(budgets: list[dict[str, Any]], name: str, *, most: int) -> 
     return found
 
 
-def _taint_refusals(taints: list[dict[str, Any]], *, release: tuple[int, ...]) -> list[str]:
+def _taint_rejections(taints: list[dict[str, Any]], *, release: tuple[int, ...]) -> list[str]:
     effects = ("NoSchedule", "NoExecute", "None") if release >= (1, 36) else ("NoSchedule", "NoExecute")
     found = [f"taints: Too many: {len(taints)}: must have at most 16 items"] if len(taints) > 16 else []
     for taint in taints:
@@ -140,7 +140,7 @@ def _taint_refusals(taints: list[dict[str, Any]], *, release: tuple[int, ...]) -
     return found
 
 
-def _value_refusals(value: dict[str, Any]) -> list[str]:
+def _value_rejections(value: dict[str, Any]) -> list[str]:
     if len(value) != 1:
         return ["exactly one value must be specified"]
     ((kind, content),) = value.items()
@@ -153,7 +153,7 @@ def _value_refusals(value: dict[str, Any]) -> list[str]:
     return [] if legal.get(kind) else [f"{kind}: Invalid value: {content!r}"]
 
 
-def _capacity_refusals(entry: dict[str, Any], *, is_shared: bool) -> list[str]:
+def _capacity_rejections(entry: dict[str, Any], *, is_shared: bool) -> list[str]:
     try:
         value = _bytes(entry["value"])
         policy = entry.get("requestPolicy")
@@ -162,7 +162,7 @@ def _capacity_refusals(entry: dict[str, Any], *, is_shared: bool) -> list[str]:
         if not is_shared:
             return ["requestPolicy: needs allowMultipleAllocations"]
         if "validValues" in policy:
-            return _valid_values_refusals(policy, value)
+            return _valid_values_rejections(policy, value)
         default, bounds = _bytes(policy["default"]), policy["validRange"]
         low, high = _bytes(bounds["min"]), _bytes(bounds.get("max", entry["value"]))
         step = _bytes(bounds["step"]) if "step" in bounds else 0
@@ -178,7 +178,7 @@ def _capacity_refusals(entry: dict[str, Any], *, is_shared: bool) -> list[str]:
     return [reason for reason, broken in rules.items() if broken]
 
 
-def _valid_values_refusals(policy: dict[str, Any], value: int) -> list[str]:
+def _valid_values_rejections(policy: dict[str, Any], value: int) -> list[str]:
     values = [_bytes(text) for text in policy["validValues"]]
     rules = {
         "both validValues and validRange": "validRange" in policy,

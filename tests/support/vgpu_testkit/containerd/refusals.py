@@ -24,7 +24,7 @@ async def refused(node: VgpuNode, pod: Pod, spec: ContainerSpec, *, status: Stat
     Raises:
         AssertionError: it was created, or rejected with another status.
     """
-    found, message = await _creation_refusal(node, pod, spec)
+    found, message = await _creation_rejection(node, pod, spec)
     assert found is status, message
     calls = await node.stack.nri.debug("calls")
     told = next(call for call in calls if call["hook"] == "create" and call["outcome"] not in ("ok", "not_ours"))
@@ -53,9 +53,9 @@ async def start_error(node: VgpuNode, pod: Pod, spec: ContainerSpec, container: 
     """
     try:
         await node.cri.start(container)
-    except GRPCError as refusal:
+    except GRPCError as rejection:
         assert (await node.cri.status(container)).state is ContainerState.EXITED
-        return str(refusal.message)
+        return str(rejection.message)
     if node.containerd.name != "cri-o":
         return None
     (call,) = (c for c in await node.stack.nri.debug("calls") if (c["hook"], c["container_id"]) == ("start", container))
@@ -86,11 +86,11 @@ async def assert_correct_container_works(node: VgpuNode, claim: Manifest, pod: P
     assert [entry["container_id"] for entry in await node.stack.dra.debug("partitions")] == [container]
 
 
-async def _creation_refusal(node: VgpuNode, pod: Pod, spec: ContainerSpec) -> tuple[Status, str]:
+async def _creation_rejection(node: VgpuNode, pod: Pod, spec: ContainerSpec) -> tuple[Status, str]:
     try:
         container = await node.cri.create_container(pod, spec)
-    except GRPCError as refusal:
-        return refusal.status, str(refusal.message)
+    except GRPCError as rejection:
+        return rejection.status, str(rejection.message)
     raise AssertionError(f"container {container} was created")
 
 

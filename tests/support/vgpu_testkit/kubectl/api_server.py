@@ -107,8 +107,8 @@ class ApiServer:
                 self._refusals -= 1
                 raise Refused(429, "TooManyRequests", "the server has received too many requests; please try again later")
             return self._given(found, url.path) if found is not None else (200, _encode(self._read(path)))
-        except Refused as refused:
-            return refused.code, _encode(refused.status)
+        except Refused as rejected:
+            return rejected.code, _encode(rejected.status)
 
     def compressed(self, path: str) -> tuple[int, bytes, bool]:
         """The same for a client that takes gzip, and whether the body is called compressed: long ones are."""
@@ -164,8 +164,8 @@ class ApiHandler(BaseHTTPRequestHandler):
             try:
                 self._stream(self.api.watch(self.path))
                 return
-            except Refused as refused:
-                code, body, is_compressed = refused.code, _encode(refused.status), False
+            except Refused as rejected:
+                code, body, is_compressed = rejected.code, _encode(rejected.status), False
         elif "gzip" in self.headers.get("Accept-Encoding", ""):
             code, body, is_compressed = self.api.compressed(self.path)
         else:

@@ -110,8 +110,8 @@ class _Handler(ApiHandler):
         sent = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         try:
             code, response = 200, self.api.write(self.command, self.path, sent)
-        except Refused as refused:
-            code, response = refused.code, refused.status
+        except Refused as rejected:
+            code, response = rejected.code, rejected.status
         self.send_response(code)
         self.end_headers()
         self.wfile.write(json.dumps(response).encode())

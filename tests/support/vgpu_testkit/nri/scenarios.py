@@ -135,21 +135,21 @@ async def vgpu(stage: Stage) -> tuple[Chunk, ...]:
 
 async def refused_create(stage: Stage) -> tuple[Chunk, ...]:
     """CreateContainer is answered with an error; the runtime then stops and removes what it never had."""
-    refusal = Response(code=9, message=f"request gpu of claim {CLAIM_UID} is held by another container")
-    async with stage.plugin(CreateContainer=refusal) as plugin:
+    rejection = Response(code=9, message=f"request gpu of claim {CLAIM_UID} is held by another container")
+    async with stage.plugin(CreateContainer=rejection) as plugin:
         pod = await stage.pod(0)
-        await _must_fail(stage.cri.create_container(pod, vgpu_container()), refusal.message)
+        await _must_fail(stage.cri.create_container(pod, vgpu_container()), rejection.message)
         await plugin.seen("REMOVE_CONTAINER")
     return plugin.chunks
 
 
 async def refused_start(stage: Stage) -> tuple[Chunk, ...]:
     """START_CONTAINER is answered with an error; the container is then removed."""
-    refusal = Response(code=9, message="a volume lies on /etc/vgpu-manager/config")
+    rejection = Response(code=9, message="a volume lies on /etc/vgpu-manager/config")
     adjusted = Response(payload=_adjustment(stage))
-    async with stage.plugin(CreateContainer=adjusted, START_CONTAINER=refusal) as plugin:
+    async with stage.plugin(CreateContainer=adjusted, START_CONTAINER=rejection) as plugin:
         container = await stage.cri.create_container(await stage.pod(0), vgpu_container())
-        await _must_fail(stage.cri.start(container), refusal.message)
+        await _must_fail(stage.cri.start(container), rejection.message)
         await stage.cri.remove(container)
         await plugin.seen("REMOVE_CONTAINER")
     return plugin.chunks
@@ -177,8 +177,8 @@ async def _live(stage: Stage, plugin: RecordingPlugin, pod: Pod, spec: Container
 async def _must_fail(call: Awaitable[object], reason: str) -> None:
     try:
         await call
-    except GRPCError as refusal:
-        if reason in str(refusal.message):
+    except GRPCError as rejection:
+        if reason in str(rejection.message):
             return
         raise
     raise AssertionError(f"not refused: {reason}")

@@ -25,9 +25,9 @@ class EagerSteps(Steps):
     async def create_stranger(self, place: Place) -> None:
         """Creates a container for which Prepare has made no partition. NRI reports it, so it is rejected."""
         before = self._stage.stamps()
-        with pytest.raises(PluginRefused, match="whose partition was created without NRI for") as refusal:
+        with pytest.raises(PluginRefused, match="whose partition was created without NRI for") as rejection:
             await self._node.runtime.create(place.pod, self._spec(place))
-        assert refusal.value.code is Code.FAILED_PRECONDITION
+        assert rejection.value.code is Code.FAILED_PRECONDITION
         self._tally["create refused, no partition"] += 1
         self._stage.check_unchanged(before)
 

@@ -164,8 +164,8 @@ class Steps:
         self._node.runtime.run_process(tracked.container, pid)
         before = self._stage.stamps()
         for pod_uid, container in ((str(uuid.uuid4()), tracked.place.name), (tracked.place.pod.spec.uid, "stranger")):
-            refusal = await _refusal(self._node.register(pod_uid=pod_uid, container=container))
-            assert refusal.status is Code.PERMISSION_DENIED, refusal
+            rejection = await _rejection(self._node.register(pod_uid=pod_uid, container=container))
+            assert rejection.status is Code.PERMISSION_DENIED, rejection
         self._stage.check_unchanged(before)
         self._node.runtime.end_process(tracked.container, pid)
 
@@ -180,16 +180,16 @@ class Steps:
     async def record_pids_late(self, tracked: Tracked) -> None:
         """registry has found processes of a container that does not hold its partition any more."""
         before = self._stage.stamps()
-        refusal = await _refusal(self._record(tracked, (4711,)))
-        assert refusal.status is Code.ABORTED, refusal
+        rejection = await _rejection(self._record(tracked, (4711,)))
+        assert rejection.status is Code.ABORTED, rejection
         self._stage.check_unchanged(before)
 
     async def ensure_late(self, tracked: Tracked) -> None:
         """EnsurePartition of a released container comes to dra-plugin after its release."""
         before = self._stage.stamps()
         self._tally["late ensure refused"] += 1
-        refusal = await _refusal(self._node.calls.ensure(_shown(tracked.container), session=self._stage.session))
-        assert refusal.status is Code.ABORTED, refusal
+        rejection = await _rejection(self._node.calls.ensure(_shown(tracked.container), session=self._stage.session))
+        assert rejection.status is Code.ABORTED, rejection
         self._stage.check_unchanged(before)
 
     def may_ensure_late(self, tracked: Tracked) -> bool:
@@ -264,7 +264,7 @@ def _require(holds: bool, complaint: str) -> None:
         raise AssertionError(complaint)
 
 
-async def _refusal(call: Coroutine[Any, Any, Any]) -> GRPCError:
+async def _rejection(call: Coroutine[Any, Any, Any]) -> GRPCError:
     try:
         await call
     except GRPCError as exc:

@@ -111,8 +111,8 @@ class ApiServer:
         await asyncio.sleep(0)
         try:
             response = self._respond(path, method, query_params, body)
-        except Refused as refused:
-            response = _Response(refused.code, refused.status)
+        except Refused as rejected:
+            response = _Response(rejected.code, rejected.status)
         response.headers = {**response.headers, "Date": format_datetime(self.now(), usegmt=True)}
         return response
 

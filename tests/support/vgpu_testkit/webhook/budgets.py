@@ -50,20 +50,20 @@ class Lab:
         return (await self.judge(replace(creation("resourceclaims", document), user=user))).refusals
 
     async def create(self, document: Object) -> tuple[str, ...]:
-        refusals = await self.review_creation(document)
-        if not refusals:
+        rejections = await self.review_creation(document)
+        if not rejections:
             self.server.put("resourceclaims", document)
-        return refusals
+        return rejections
 
     async def review_allocation(self, document: Object, pod: str) -> tuple[str, ...]:
         return (await self.judge(update("resourceclaims/status", document, allocated_to(document, pod)))).refusals
 
     async def allocate(self, name: str, pod: str) -> tuple[str, ...]:
         document = self.server.get("resourceclaims", name, "lab")
-        refusals = await self.review_allocation(document, pod)
-        if not refusals:
+        rejections = await self.review_allocation(document, pod)
+        if not rejections:
             self.server.put("resourceclaims", allocated_to(document, pod))
-        return refusals
+        return rejections
 
     async def queue(self, pod: str, **gib: int) -> None:
         """Creates a gated pod and its claims."""

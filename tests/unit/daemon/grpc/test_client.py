@@ -53,10 +53,10 @@ async def ask(peer: PeerSocket, *, deadline_s: float = 5.0, route: str = ROUTE) 
     return await peer.call(route, REQUEST, Response, deadline_s=deadline_s)
 
 
-async def refusal(peer: PeerSocket, *, deadline_s: float = 5.0) -> str:
-    with pytest.raises(errors.NotReady) as refused:
+async def rejection(peer: PeerSocket, *, deadline_s: float = 5.0) -> str:
+    with pytest.raises(errors.NotReady) as rejected:
         await ask(peer, deadline_s=deadline_s)
-    return str(refused.value)
+    return str(rejected.value)
 
 
 async def test_answer_of_the_peer_is_returned(serving: Serving, peer: PeerSocket) -> None:
@@ -66,7 +66,7 @@ async def test_answer_of_the_peer_is_returned(serving: Serving, peer: PeerSocket
 
 async def test_unavailable_peer_raises_not_ready_immediately(peer: PeerSocket, socket_path: Path) -> None:
     async with asyncio.timeout(2):
-        assert await refusal(peer, deadline_s=60) == f"dra-plugin is unavailable: No such file or directory ({socket_path})"
+        assert await rejection(peer, deadline_s=60) == f"dra-plugin is unavailable: No such file or directory ({socket_path})"
 
 
 async def test_socket_without_a_listener_raises_not_ready_immediately(peer: PeerSocket, socket_path: Path) -> None:
@@ -74,17 +74,17 @@ async def test_socket_without_a_listener_raises_not_ready_immediately(peer: Peer
         dead.bind(str(socket_path))
 
     async with asyncio.timeout(2):
-        assert await refusal(peer, deadline_s=60) == f"dra-plugin is unavailable: Connection refused ({socket_path})"
+        assert await rejection(peer, deadline_s=60) == f"dra-plugin is unavailable: Connection refused ({socket_path})"
 
 
 async def test_failed_dial_is_not_repeated_within_a_fifth_of_a_second_and_its_reason_is_told(
     serving: Serving, peer: PeerSocket, clock: Clock, socket_path: Path
 ) -> None:
-    reason = await refusal(peer)
+    reason = await rejection(peer)
 
     async with serving():
         clock.now_s += 0.19
-        assert await refusal(peer) == reason == f"dra-plugin is unavailable: No such file or directory ({socket_path})"
+        assert await rejection(peer) == reason == f"dra-plugin is unavailable: No such file or directory ({socket_path})"
         clock.now_s += 0.02
         assert (await ask(peer)).changed is True
 
@@ -96,7 +96,7 @@ async def test_hung_peer_is_not_ready_at_the_deadline(serving: Serving, peer: Pe
 
     async with serving(hang):
         async with asyncio.timeout(5):
-            assert await refusal(peer, deadline_s=0.05) == f"dra-plugin did not respond within 0.05 s ({socket_path})"
+            assert await rejection(peer, deadline_s=0.05) == f"dra-plugin did not respond within 0.05 s ({socket_path})"
 
 
 async def test_handler_of_the_peer_is_cancelled_at_the_deadline(serving: Serving, peer: PeerSocket) -> None:
@@ -110,7 +110,7 @@ async def test_handler_of_the_peer_is_cancelled_at_the_deadline(serving: Serving
         return Response()
 
     async with serving(hang), asyncio.timeout(5):
-        await refusal(peer, deadline_s=0.05)
+        await rejection(peer, deadline_s=0.05)
         assert await has_ended.wait()
 
 
@@ -120,7 +120,7 @@ async def test_peer_that_never_reads_is_not_ready_at_the_deadline(peer: PeerSock
         stopped.listen(8)
 
         async with asyncio.timeout(5):
-            assert await refusal(peer, deadline_s=0.05) == f"dra-plugin did not respond within 0.05 s ({socket_path})"
+            assert await rejection(peer, deadline_s=0.05) == f"dra-plugin did not respond within 0.05 s ({socket_path})"
 
 
 async def test_deadline_of_one_call_does_not_pause_the_next(serving: Serving, peer: PeerSocket) -> None:
@@ -132,7 +132,7 @@ async def test_deadline_of_one_call_does_not_pause_the_next(serving: Serving, pe
         return Response(changed=True)
 
     async with serving(hang_once):
-        await refusal(peer, deadline_s=0.05)
+        await rejection(peer, deadline_s=0.05)
         hangs = False
         assert (await ask(peer)).changed is True
 
@@ -174,7 +174,7 @@ async def test_connection_that_breaks_while_it_is_made_is_not_ready(peer: PeerSo
 
         loop.call_soon(drop_when_dialled)
 
-        assert await refusal(peer) == f"dra-plugin dropped the connection: closed during setup ({socket_path})"
+        assert await rejection(peer) == f"dra-plugin dropped the connection: closed during setup ({socket_path})"
 
 
 async def test_call_whose_connection_breaks_is_answered_by_the_next_process(
@@ -210,7 +210,7 @@ async def test_connection_that_breaks_within_a_call_is_not_ready(serving: Servin
 
     async with serving(drop) as server:
         servers.append(server)
-        assert await refusal(peer) == f"dra-plugin dropped the connection: Connection lost ({socket_path})"
+        assert await rejection(peer) == f"dra-plugin dropped the connection: Connection lost ({socket_path})"
 
 
 @pytest.mark.parametrize("known", ["0123abcd", ""])
@@ -245,15 +245,15 @@ async def test_operation_id_goes_along(serving: Serving, peer: PeerSocket, known
 async def test_peers_rejection_is_raised_as_the_same_error_with_its_message(
     serving: Serving, peer: PeerSocket, raised: errors.VgpuError, kind: type[errors.VgpuError]
 ) -> None:
-    async def refuse(_: Request) -> Response:
+    async def reject(_: Request) -> Response:
         raise raised
 
-    async with serving(refuse):
-        with pytest.raises(errors.VgpuError) as refused:
+    async with serving(reject):
+        with pytest.raises(errors.VgpuError) as rejected:
             await ask(peer)
 
-    assert type(refused.value) is kind
-    assert str(refused.value) == str(raised)
+    assert type(rejected.value) is kind
+    assert str(rejected.value) == str(raised)
 
 
 async def test_method_that_the_peer_lacks_is_its_failure_and_told_from_others(serving: Serving, peer: PeerSocket) -> None:

@@ -40,10 +40,10 @@ def method(channel: Channel, route: str = ROUTE) -> UnaryUnaryMethod[Request, Re
     return UnaryUnaryMethod(channel, route, Request, Response)
 
 
-async def refusal(channel: Channel, request: Request = REQUEST, route: str = ROUTE) -> tuple[Status, str | None]:
-    with pytest.raises(GRPCError) as refused:
+async def rejection(channel: Channel, request: Request = REQUEST, route: str = ROUTE) -> tuple[Status, str | None]:
+    with pytest.raises(GRPCError) as rejected:
         await method(channel, route)(request)
-    return refused.value.status, refused.value.message
+    return rejected.value.status, rejected.value.message
 
 
 async def test_method_is_served(serving: Serving, socket_path: Path) -> None:
@@ -133,7 +133,7 @@ async def test_domain_error_is_its_status_with_its_sentence(
         raise error
 
     async with serving(fail), Channel(path=str(socket_path)) as channel:
-        assert await refusal(channel) == (status, message)
+        assert await rejection(channel) == (status, message)
 
 
 async def test_fault_of_ours_is_internal_with_the_operation_and_nothing_else(serving: Serving, socket_path: Path) -> None:
@@ -141,10 +141,10 @@ async def test_fault_of_ours_is_internal_with_the_operation_and_nothing_else(ser
         raise RuntimeError("nonce c0ffee")
 
     async with serving(fail), Channel(path=str(socket_path)) as channel:
-        with pytest.raises(GRPCError) as refused:
+        with pytest.raises(GRPCError) as rejected:
             await method(channel)(REQUEST, metadata={"op-id": "0123abcd"})
 
-    assert (refused.value.status, refused.value.message) == (Status.INTERNAL, "internal error, op_id 0123abcd")
+    assert (rejected.value.status, rejected.value.message) == (Status.INTERNAL, "internal error, op_id 0123abcd")
 
 
 # Requests
@@ -235,7 +235,7 @@ async def test_stop_ends_a_call_that_outlives_its_grace(serving: Serving, socket
         return YES
 
     async with serving(endless) as server, Channel(path=str(socket_path)) as channel, asyncio.TaskGroup() as tasks:
-        call = tasks.create_task(refused_somehow(channel))
+        call = tasks.create_task(rejected_somehow(channel))
         await running.wait()
         async with asyncio.timeout(5):
             await server.stop(0.05)
@@ -265,7 +265,7 @@ async def test_stop_survives_a_connection_that_is_set_up_while_calls_are_cancell
     assert (len(accepted), server.connections) == (1, set())
 
 
-async def refused_somehow(channel: Channel) -> bool:
+async def rejected_somehow(channel: Channel) -> bool:
     with pytest.raises((StreamTerminatedError, GRPCError)):
         await method(channel)(REQUEST)
     return True

@@ -151,11 +151,11 @@ async def test_private_socket_is_its_owners(process: Process, short_dir: Path) -
 
 @pytest.mark.parametrize("address", ["localhost", "localhost:", "localhost:http", "127.0.0.1:65536", ":-1"])
 async def test_malformed_address_is_a_sentence(process: Process, short_dir: Path, address: str) -> None:
-    with pytest.raises(StartFailed) as refusal:
+    with pytest.raises(StartFailed) as rejection:
         async with process.endpoint.serve(tcp=address, unix=short_dir / "d.sock"):
             pass
 
-    assert str(refusal.value) == f"--http-listen is {address!r}; expected HOST:PORT"
+    assert str(rejection.value) == f"--http-listen is {address!r}; expected HOST:PORT"
 
 
 async def test_taken_address_is_waited_for_while_the_private_socket_serves(process: Process, short_dir: Path) -> None:

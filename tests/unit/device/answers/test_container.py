@@ -161,9 +161,9 @@ def test_imex_channel_comes_in_the_way_of_the_devices() -> None:
 
 def test_a_missing_imex_channel_is_left_out_unless_it_is_required() -> None:
     assert answer(gpu_uuid(0), imex_channels=(0,)).env == {"NVIDIA_VISIBLE_DEVICES": gpu_uuid(0)}
-    with pytest.raises(PreconditionFailed) as refused:
+    with pytest.raises(PreconditionFailed) as rejected:
         answer(gpu_uuid(0), imex_channels=(0,), requires_imex=True)
-    assert str(refused.value) == (
+    assert str(rejected.value) == (
         "the node has no /dev/nvidia-caps-imex-channels/channel0, and imex.required is true; load the kernel module nvidia with "
         "NVreg_CreateImexChannel0=1, or set imex.required to false"
     )
@@ -207,10 +207,10 @@ def test_a_client_of_mps_gets_the_way_to_the_daemon_of_its_resource() -> None:
 def test_requests_that_cannot_be_satisfied_are_rejected(
     resource: Resource, ids: list[str], kind: type[VgpuError], reason: str
 ) -> None:
-    with pytest.raises(kind) as refused:
+    with pytest.raises(kind) as rejected:
         answer(*ids, resource=resource)
 
-    assert str(refused.value) == reason
+    assert str(rejected.value) == reason
 
 
 @pytest.mark.parametrize("settings", [{"list_strategies": (CDI_CRI,)}, {"passes_device_nodes": True}])

@@ -49,7 +49,7 @@ imex:
 """
 
 
-def refusal(document: str = "", *, argv: tuple[str, ...] = (), **environ: str) -> str:
+def rejection(document: str = "", *, argv: tuple[str, ...] = (), **environ: str) -> str:
     with pytest.raises(MalformedInput) as caught:
         parse_settings(argv, environ, document)
     return str(caught.value)
@@ -172,23 +172,23 @@ def test_the_words_of_other_options_do_not_matter() -> None:
     ],
 )
 def test_a_wrong_value_in_the_file_is_rejected_with_line_and_key(document: str, message: str) -> None:
-    assert refusal(document) == message
+    assert rejection(document) == message
 
 
 def test_a_wrong_value_elsewhere_is_rejected_with_the_name_of_the_flag_or_the_variable() -> None:
-    assert refusal(argv=("--mig-strategy=all",)) == "--mig-strategy: found 'all'; expected none, single or mixed"
-    assert refusal(DEVICE_ID_STRATEGY="minor") == "DEVICE_ID_STRATEGY: found 'minor'; expected uuid or index"
-    assert refusal(argv=("--mps-root",)) == "--mps-root has no value; use --mps-root=VALUE"
+    assert rejection(argv=("--mig-strategy=all",)) == "--mig-strategy: found 'all'; expected none, single or mixed"
+    assert rejection(DEVICE_ID_STRATEGY="minor") == "DEVICE_ID_STRATEGY: found 'minor'; expected uuid or index"
+    assert rejection(argv=("--mps-root",)) == "--mps-root has no value; use --mps-root=VALUE"
 
 
 MPS = "sharing: {mps: {resources: [{name: gpu, replicas: 4}]}}\n"
 
 
 def test_mps_is_rejected_with_mixed_mig_devices_and_without_a_directory() -> None:
-    assert refusal(MPS, argv=("--mps-root=/m",), MIG_STRATEGY="mixed") == (
+    assert rejection(MPS, argv=("--mps-root=/m",), MIG_STRATEGY="mixed") == (
         "MIG_STRATEGY: mixed is incompatible with sharing.mps; set it to none, or use sharing.timeSlicing"
     )
-    assert refusal(MPS) == "--mps-root: sharing.mps needs a directory on the host; set flags.mpsRoot: /run/nvidia/mps"
+    assert rejection(MPS) == "--mps-root: sharing.mps needs a directory on the host; set flags.mpsRoot: /run/nvidia/mps"
 
 
 def test_what_has_no_meaning_here_is_accepted_with_a_warning() -> None:
@@ -221,7 +221,7 @@ def test_cdi_hooks_can_be_disabled() -> None:
 
 
 def test_yaml_error_in_the_middle_of_the_file_has_its_line_number() -> None:
-    assert "line 2:" in refusal("version: v1\nflags: a: b\nsharing: {}\nimex: {}\n")
+    assert "line 2:" in rejection("version: v1\nflags: a: b\nsharing: {}\nimex: {}\n")
 
 
 def test_an_empty_list_of_strategies_is_served_with_a_warning() -> None:

@@ -85,10 +85,10 @@ async def claims(api: ApiServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     await connection.close()
 
 
-async def refusal(claims: ApiClaims) -> str:
-    with pytest.raises(NotReady) as refused:
+async def rejection(claims: ApiClaims) -> str:
+    with pytest.raises(NotReady) as rejected:
         await claims.fetch(CLAIM)
-    return str(refused.value)
+    return str(rejected.value)
 
 
 async def test_claim_is_read_by_its_name_and_by_nothing_else(api: ApiServer, claims: ApiClaims) -> None:
@@ -105,10 +105,10 @@ async def test_claims_that_are_read_at_once_share_one_client(api: ApiServer, cla
 
 
 async def test_missing_claim_is_rejected_permanently(claims: ApiClaims) -> None:
-    with pytest.raises(PreconditionFailed) as refused:
+    with pytest.raises(PreconditionFailed) as rejected:
         await claims.fetch(ClaimRef(namespace="research", name="none", uid=CLAIM_UID))
 
-    assert str(refused.value) == "ResourceClaim research/none no longer exists; delete the pod"
+    assert str(rejected.value) == "ResourceClaim research/none no longer exists; delete the pod"
 
 
 @pytest.mark.parametrize(
@@ -119,19 +119,19 @@ async def test_missing_claim_is_rejected_permanently(claims: ApiClaims) -> None:
     ],
 )
 async def test_server_error_is_retryable(api: ApiServer, claims: ApiClaims, code: int, reason: str, words: str) -> None:
-    async def refuse(_: web.Request) -> web.StreamResponse:
+    async def reject(_: web.Request) -> web.StreamResponse:
         return status(code, reason)
 
-    api.answer = refuse
+    api.answer = reject
 
-    assert (await refusal(claims)).startswith(words)
+    assert (await rejection(claims)).startswith(words)
 
 
 async def test_error_that_needs_an_operator_is_permanent(api: ApiServer, claims: ApiClaims) -> None:
-    async def refuse(_: web.Request) -> web.StreamResponse:
+    async def reject(_: web.Request) -> web.StreamResponse:
         return status(422, "Invalid")
 
-    api.answer = refuse
+    api.answer = reject
 
     with pytest.raises(PreconditionFailed, match=r"^API server rejected ResourceClaim research/two-workers: 422 "):
         await claims.fetch(CLAIM)
@@ -144,7 +144,7 @@ async def test_api_server_that_does_not_know_us_yet_is_retryable(api: ApiServer,
 
     api.answer = forbid
 
-    assert (await refusal(claims)).startswith(f"API server rejected ResourceClaim research/two-workers: {code} ")
+    assert (await rejection(claims)).startswith(f"API server rejected ResourceClaim research/two-workers: {code} ")
 
 
 async def test_broken_connection_is_retryable(api: ApiServer, claims: ApiClaims) -> None:
@@ -155,7 +155,7 @@ async def test_broken_connection_is_retryable(api: ApiServer, claims: ApiClaims)
 
     api.answer = hang_up
 
-    assert (await refusal(claims)).startswith("API server unreachable: ")
+    assert (await rejection(claims)).startswith("API server unreachable: ")
 
 
 async def test_truncated_response_is_retryable(api: ApiServer, claims: ApiClaims) -> None:
@@ -169,7 +169,7 @@ async def test_truncated_response_is_retryable(api: ApiServer, claims: ApiClaims
 
     api.answer = cut_off
 
-    assert (await refusal(claims)).startswith("API server unreachable: ")
+    assert (await rejection(claims)).startswith("API server unreachable: ")
 
 
 @pytest.mark.parametrize("body", [b"not json", b"[]", b'"text"', b"null", b""])
@@ -181,7 +181,7 @@ async def test_response_that_is_not_an_object_is_retryable(api: ApiServer, claim
 
     api.answer = nonsense
 
-    assert f"the response to GET {ROUTE} is not " in await refusal(claims)
+    assert f"the response to GET {ROUTE} is not " in await rejection(claims)
 
 
 async def test_unavailable_server_is_retryable(claims: ApiClaims, api: ApiServer, tmp_path: Path) -> None:
@@ -192,13 +192,13 @@ async def test_unavailable_server_is_retryable(claims: ApiClaims, api: ApiServer
     text = (tmp_path / "kubeconfig").read_text().replace(f":{api.port}", f":{port}")
     (tmp_path / "kubeconfig").write_text(text)
 
-    assert (await refusal(claims)).startswith("API server unreachable: ")
+    assert (await rejection(claims)).startswith("API server unreachable: ")
 
 
 async def test_node_without_a_way_to_the_server_is_said(claims: ApiClaims, tmp_path: Path) -> None:
     (tmp_path / "kubeconfig").unlink()
 
-    message = await refusal(claims)
+    message = await rejection(claims)
 
     assert message.startswith("cannot configure the API server connection: ")
     assert message.endswith("(run in a cluster, or set KUBECONFIG)")

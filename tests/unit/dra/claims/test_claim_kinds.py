@@ -101,10 +101,10 @@ def test_mig_device_without_its_nodes_is_rejected_without_a_trace(node: DraTree,
     node.enter_mig_mode()
     (node.root / missing).unlink()
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         prepare(node, SLICE)
 
-    assert str(refusal.value) == f"{WHO} request tester: MIG device {SLICE.mig_uuid} {reason.format(root=node.root)}"
+    assert str(rejection.value) == f"{WHO} request tester: MIG device {SLICE.mig_uuid} {reason.format(root=node.root)}"
     assert node.files() == []
 
 
@@ -113,20 +113,20 @@ def test_cdi_file_of_a_removed_mig_device_is_not_rewritten(node: DraTree) -> Non
     prepare(node, SLICE)
     node.inventory = replace(node.inventory, gpus=tuple(replace(g, mig_devices=()) for g in node.inventory.gpus))
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         node.claims.restore_spec(CLAIM_UID)
 
-    assert str(refusal.value) == (f"{WHO} request tester: MIG device {SLICE.mig_uuid} is no longer on GPU {SLICE.gpu_uuid}")
+    assert str(rejection.value) == (f"{WHO} request tester: MIG device {SLICE.mig_uuid} is no longer on GPU {SLICE.gpu_uuid}")
 
 
 def test_container_with_a_share_and_a_whole_gpu_of_its_claim_is_rejected(node: DraTree) -> None:
     record = prepare(node, TRAINER, WHOLE)
     grant = replace(FACTS.grants[0], nonce=record.vgpus[0].grant.nonce)
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         node.partitions.ensure(replace(FACTS, grants=(grant,), devices=(*FACTS.devices, gpu_node(2))), session=SESSION)
 
-    assert str(refusal.value) == Mentions("container train of pod research/two-workers-0 also sees /dev/nvidia2", "no grant")
+    assert str(rejection.value) == Mentions("container train of pod research/two-workers-0 also sees /dev/nvidia2", "no grant")
 
 
 def test_debug_output_shows_every_device_and_the_unused_grants_of_shares(node: DraTree) -> None:
@@ -147,12 +147,12 @@ def test_quarantined_claim_keeps_the_gpus_of_its_cdi_file_from_others(node: DraT
     claims = node.claims_of(ledger)
     other = Allocation(claim=OTHER, results=(allocated(replace(TRAINER, consumed=Consumed(cores_percent=1, memory_bytes=GIB))),))
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         claims.prepare(other, asked_at_s=1000.0)
     claims.unprepare(CLAIM_UID)
     claims.prepare(other, asked_at_s=1000.0)
 
-    assert str(refusal.value) == Mentions(
+    assert str(rejection.value) == Mentions(
         f"claim team-b/batch (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10) request trainer: GPU {TRAINER.gpu_uuid}",
         "fully used",
         f"claim {CLAIM_UID}",

@@ -134,10 +134,10 @@ async def test_pod_that_cannot_be_looked_up_is_not_taken_for_gone(
     server.pods.put(pod("a", number=1))
     server.fail_next("get pod", status, times=2)  # a connection that breaks may be tried once more beneath us
 
-    with pytest.raises(kind) as refusal:
+    with pytest.raises(kind) as rejection:
         await consumers.pods_of(reserved(("a", 1)), CLAIM)
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words
 
 
 async def test_rejected_lookup_cancels_the_other_lookups(server: ApiServer, consumers: ClaimConsumers) -> None:
@@ -152,10 +152,10 @@ async def test_rejected_lookup_cancels_the_other_lookups(server: ApiServer, cons
 async def test_malformed_pod_is_rejected_naming_it(server: ApiServer, consumers: ClaimConsumers) -> None:
     server.pods.put(pod("a", number=1, resourceClaimStatuses=[{}]))
 
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         await consumers.pods_of(reserved(("a", 1)), CLAIM)
 
-    assert str(refusal.value) == "pod research/a status.resourceClaimStatuses[0].name is missing"
+    assert str(rejection.value) == "pod research/a status.resourceClaimStatuses[0].name is missing"
 
 
 async def test_claim_with_a_malformed_consumer_is_rejected(consumers: ClaimConsumers) -> None:

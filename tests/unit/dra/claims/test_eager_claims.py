@@ -231,10 +231,10 @@ def test_container_of_two_claims_is_rejected_whichever_is_prepared_last(node: Dr
     train = consumer("train", "trainer", claims=("more",))
     node.claims.prepare(MORE_ALLOCATION, asked_at_s=1000.0, assignment=assigned(first, consumer("train", "server")))
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         node.claims.prepare(ALLOCATION, asked_at_s=1000.0, assignment=assigned(EAGER, train))
 
-    assert str(refusal.value) == Mentions(
+    assert str(rejection.value) == Mentions(
         f"claim {CLAIM} cannot be prepared without NRI",
         f"container train of pod research/two-workers-0 uses claim {MORE}",
         "only one vGPU claim",
@@ -291,10 +291,10 @@ def test_unprepare_waits_for_an_unreported_container(node: DraTree) -> None:
     prepare(node)
     node.run_container(RUNTIME_ID, POD, [41])
 
-    with pytest.raises(NotReady) as refusal:
+    with pytest.raises(NotReady) as rejection:
         node.claims.unprepare(CLAIM_UID)
 
-    assert str(refusal.value) == (
+    assert str(rejection.value) == (
         f"claim {CLAIM_UID}: a container of pod research/two-workers-0 is still running (PID 41); the claim is unprepared after "
         "it exits"
     )

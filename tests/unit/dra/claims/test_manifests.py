@@ -56,10 +56,10 @@ def test_claim_in_no_file_is_rejected_naming_claim_and_directory(tmp_path: Path)
     (tmp_path / ".hidden.yaml").write_text(CLAIM_YAML)
     (tmp_path / "a.yaml.bak").write_text(CLAIM_YAML)
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         ManifestClaims(tmp_path).fetch(CLAIM)
 
-    assert str(refusal.value) == f"no ResourceClaim research/two-workers in {tmp_path} (--claims-from)"
+    assert str(rejection.value) == f"no ResourceClaim research/two-workers in {tmp_path} (--claims-from)"
 
 
 @pytest.mark.parametrize("content", [b"a: [", b"\xff\xfe\x00", b"a: b: c"])
@@ -80,14 +80,14 @@ def test_broken_file_does_not_keep_the_claims_of_the_others(tmp_path: Path) -> N
 def test_file_that_is_too_large_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_bytes(b"#" * ((1 << 20) + 1))
 
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         ManifestClaims(tmp_path).fetch(CLAIM)
 
-    assert str(refusal.value) == f"{tmp_path}/a.yaml has 1048577 bytes; the limit for a manifest is 1048576"
+    assert str(rejection.value) == f"{tmp_path}/a.yaml has 1048577 bytes; the limit for a manifest is 1048576"
 
 
 def test_directory_that_cannot_be_read_is_rejected_naming_it(tmp_path: Path) -> None:
-    with pytest.raises(StorageFailed) as refusal:
+    with pytest.raises(StorageFailed) as rejection:
         ManifestClaims(tmp_path / "none").fetch(CLAIM)
 
-    assert str(refusal.value) == f"cannot read manifests from {tmp_path}/none: ENOENT (No such file or directory)"
+    assert str(rejection.value) == f"cannot read manifests from {tmp_path}/none: ENOENT (No such file or directory)"

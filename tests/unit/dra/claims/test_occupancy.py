@@ -168,10 +168,10 @@ def test_what_fits_beside_each_other_is_free(wanted: list[PreparedResult], held:
     ],
 )
 def test_gpu_that_another_claim_uses_is_rejected_naming_it(wanted: PreparedResult, held: PreparedResult, words: str) -> None:
-    with pytest.raises(occupancy.DeviceInUse) as refusal:
+    with pytest.raises(occupancy.DeviceInUse) as rejection:
         check(wanted, held=[held])
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words
 
 
 @pytest.mark.parametrize("results", [(WHOLE, on_gpu(TRAINER, 2)), (WHOLE, WHOLE), (share(60, 8), share(60, 8))])
@@ -191,19 +191,19 @@ def test_oversubscribed_gpu_is_allocated_up_to_its_ratio() -> None:
 
 
 def test_message_names_a_few_of_many_holders() -> None:
-    with pytest.raises(occupancy.DeviceInUse) as refusal:
+    with pytest.raises(occupancy.DeviceInUse) as rejection:
         check(share(1, 8), held=[share(10, 4)] * 10)
 
-    assert str(refusal.value).count(HOLDER) == 5
-    assert str(refusal.value).endswith(" and 5 more")
+    assert str(rejection.value).count(HOLDER) == 5
+    assert str(rejection.value).endswith(" and 5 more")
 
 
 def test_gpu_of_a_quarantined_claim_counts_as_fully_used() -> None:
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         check(share(1, 1), blocked=True)
 
     check(on_gpu(ADMIN, 5), blocked=True)
-    assert str(refusal.value) == Mentions(
+    assert str(rejection.value) == Mentions(
         f"{WHO} request trainer: GPU {gpu_uuid(5)}", "fully used", f"claim {OTHER.uid}", "quarantined"
     )
 

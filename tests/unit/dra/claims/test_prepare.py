@@ -175,10 +175,10 @@ def test_interrupted_claim_with_other_devices_is_prepared_from_scratch() -> None
 
 
 def test_prepared_claim_with_another_allocation_is_rejected() -> None:
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         plan(FIRST, replace(SECOND, device=DeviceName("vgpu-2")), existing=RECORD)
 
-    assert str(refusal.value) == Mentions(
+    assert str(rejection.value) == Mentions(
         f"{WHO} is prepared with server=node-a/vgpu-1 (GPU {gpu_uuid(1)}, 20 cores, 8589934592 bytes",
         f"share {SERVER.share_id})",
         "now",
@@ -375,10 +375,10 @@ def test_share_of_a_partly_published_gpu_is_limited_by_the_ratio() -> None:
 def test_share_that_the_node_cannot_provide_is_rejected(
     result: AllocatedResult, inventory: Inventory, kind: type[Exception], words: str
 ) -> None:
-    with pytest.raises(kind) as refusal:
+    with pytest.raises(kind) as rejection:
         plan(result, inventory=inventory)
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words
 
 
 def test_alternative_of_a_request_has_its_own_name_in_the_cdi_file() -> None:

@@ -153,20 +153,20 @@ def test_retry_goes_on_under_the_same_grants_when_the_undo_failed_too(node: DraT
 def test_prepare_without_the_library_set_says_which_file_is_missing(node: DraTree, missing: str) -> None:
     (Path(node.agent.root) / missing).unlink()
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         prepare(node)
 
-    assert str(refusal.value) == Mentions(f"{node.agent.root}/{missing}", "missing", "components/library-set")
+    assert str(rejection.value) == Mentions(f"{node.agent.root}/{missing}", "missing", "components/library-set")
     assert node.files() == []
 
 
 def test_prepare_without_the_gpus_device_node_leaves_no_trace(node: DraTree) -> None:
     (node.dev_root / "nvidia1").unlink()
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         prepare(node)
 
-    assert str(refusal.value) == (
+    assert str(rejection.value) == (
         f"{WHO} request server: GPU GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000001 has no device node under {node.dev_root}; run "
         "`nvidia-modprobe -c=1` on the node as root"
     )
@@ -177,10 +177,10 @@ def test_prepare_without_the_nodes_that_cuda_needs_leaves_no_trace(node: DraTree
     for name in ("nvidiactl", "nvidia-uvm"):
         (node.dev_root / name).unlink()
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         prepare(node)
 
-    assert str(refusal.value) == (
+    assert str(rejection.value) == (
         f"{WHO}: {node.dev_root}/nvidiactl and {node.dev_root}/nvidia-uvm must exist, or CUDA does not start in any container; "
         "run `nvidia-modprobe -u -c=0` on the node as root"
     )
@@ -191,10 +191,10 @@ def test_prepare_asked_before_an_unprepare_loses(node: DraTree) -> None:
     node.now_s = 1005.0
     node.claims.unprepare(CLAIM_UID)
 
-    with pytest.raises(Superseded) as refusal:
+    with pytest.raises(Superseded) as rejection:
         prepare(node, asked_at_s=1004.0)
 
-    assert str(refusal.value) == f"{WHO} was unprepared while it was being prepared; kubelet may retry"
+    assert str(rejection.value) == f"{WHO} was unprepared while it was being prepared; kubelet may retry"
     assert node.files() == []
     assert prepare(node, asked_at_s=1006.0).state is ClaimState.PREPARED
 
@@ -204,11 +204,11 @@ def test_quarantined_claim_is_rejected_and_can_be_unprepared(node: DraTree) -> N
     node.ledger.drop_claim(CLAIM_UID, now_s=node.now_s)
     node.ledger.quarantine(CLAIM_UID, QuarantinedClaim(reason="claim record is corrupt: torn"))
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         prepare(node)
     node.claims.unprepare(CLAIM_UID)
 
-    assert str(refusal.value) == (f"{WHO} is quarantined (claim record is corrupt: torn); delete its pods to unprepare it")
+    assert str(rejection.value) == (f"{WHO} is quarantined (claim record is corrupt: torn); delete its pods to unprepare it")
     assert node.files() == []
     assert node.ledger.quarantined == {}
 
@@ -237,10 +237,10 @@ def test_unprepare_changes_nothing_while_a_container_runs(node: DraTree) -> None
     node.run_container(RUNTIME_ID, POD, range(41, 48))
     before = node.files()
 
-    with pytest.raises(NotReady) as refusal:
+    with pytest.raises(NotReady) as rejection:
         node.claims.unprepare(CLAIM_UID)
 
-    assert str(refusal.value) == Mentions(
+    assert str(rejection.value) == Mentions(
         f"claim {CLAIM_UID}: container train of pod research/two-workers-0", "still running (PID 41, 42, 43, 44, 45 and 2 more)"
     )
     assert node.files() == before
@@ -338,10 +338,10 @@ def test_missing_driver_libraries_fail_prepare_without_a_trace(node: DraTree) ->
     library = node.root / "driver/usr/lib64/libcuda.so.550.90.07"
     library.rename(library.with_name("libcuda.so.570.00"))
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         prepare(node)
 
-    assert str(refusal.value) == (
+    assert str(rejection.value) == (
         f"{WHO}: the driver's libraries of version 550.90.07 are not under {node.root}/driver (--driver-root); NVML still "
         "reports 550.90.07: was the driver upgraded without a restart?"
     )
@@ -353,10 +353,10 @@ def test_cdi_file_of_a_lost_gpu_is_rejected_by_its_name(node: DraTree) -> None:
     before = node.snapshot()
     node.inventory = replace(INVENTORY, gpus=INVENTORY.gpus[:5])
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         node.claims.restore_spec(CLAIM_UID)
 
-    assert str(refusal.value) == Mentions(
+    assert str(rejection.value) == Mentions(
         f"{WHO}: GPU {h100(5).uuid} of request trainer", "no longer on this node", RESCHEDULE_ADVICE
     )
     assert node.snapshot() == before
@@ -406,10 +406,10 @@ def test_claim_whose_gpu_was_replaced_while_idle_is_prepared_again_without_a_reb
     node.run_container(RUNTIME_ID, POD, [41])
     node.inventory = replace(INVENTORY, gpus=(*INVENTORY.gpus[:5], replace(h100(9), index=5, minor=5), *INVENTORY.gpus[6:]))
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         prepare(node)
 
-    assert str(refusal.value) == Mentions(
+    assert str(rejection.value) == Mentions(
         f"{WHO} is prepared with trainer=node-a/vgpu-5 (GPU {h100(5).uuid}, 50 cores, 42949672960 bytes",
         "share 8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01)",
         "now",

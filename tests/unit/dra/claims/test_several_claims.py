@@ -221,10 +221,10 @@ def test_claims_with_different_assignment_modes_are_rejected_together(node: DraT
     first = node.claims.prepare(ALLOCATION, asked_at_s=1000.0)
     other = node.claims.prepare(MORE, asked_at_s=1000.0, assignment=assigned(EAGER, consumer("train", "trainer")))
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         ensure(node, both((first, other)))
 
-    assert str(refusal.value) == Mentions(
+    assert str(rejection.value) == Mentions(
         "container train of pod research/two-workers-0", "mixes claims", f"{first.claim} (lazy), {other.claim} (eager)"
     )
 
@@ -234,10 +234,10 @@ def test_claims_with_different_process_tracking_modes_are_rejected_together(node
     node.node.rules = replace(node.node.rules, compatibility=CompatibilityMode.CGROUP_V2)
     other = node.claims.prepare(MORE, asked_at_s=1000.0)
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         ensure(node, both((first, other)))
 
-    assert str(refusal.value) == Mentions(
+    assert str(rejection.value) == Mentions(
         "container train of pod research/two-workers-0", "process tracking modes", f"{first.claim}, {other.claim}"
     )
 

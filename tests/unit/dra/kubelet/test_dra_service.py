@@ -115,7 +115,7 @@ async def test_what_was_waited_for_in_vain_is_said(node: DraTree, monkeypatch: p
     assert node.ledger.records == {}
 
 
-class RefusedPods(Source):
+class RejectedPods(Source):
     """Rejects the first call at once, and then keeps the caller waiting, as while nri-plugin is unavailable."""
 
     async def assignment(self, doc: Mapping[str, Any], allocation: Allocation) -> PrepareMode:
@@ -128,7 +128,7 @@ class RefusedPods(Source):
 async def test_last_error_names_what_prepare_waited_for(node: DraTree, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dra_service, "FETCH_S", 0.5)
 
-    answers = await dra_node(node, RefusedPods(CLAIM)).prepare_all(asked(CLAIM))
+    answers = await dra_node(node, RejectedPods(CLAIM)).prepare_all(asked(CLAIM))
 
     assert answers[CLAIM.uid] == Mentions(
         "claim research/one (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10)",

@@ -40,10 +40,10 @@ def test_registration_takes_the_first_of_three_names_that_fits_107_bytes() -> No
 
 
 def test_too_long_service_socket_path_is_rejected_naming_the_option() -> None:
-    with pytest.raises(BadUsage) as refusal:
+    with pytest.raises(BadUsage) as rejection:
         parse_config(["--claims-from=/c", f"--kubelet-dir=/{'k' * 43}", f"--pod-uid={POD}"], {})
 
-    assert str(refusal.value) == Mentions(
+    assert str(rejection.value) == Mentions(
         f"socket path /{'k' * 43}/plugins/manager.nvidia.com/{POD} has 108 bytes", "107", "--kubelet-dir"
     )
 

@@ -102,11 +102,11 @@ def test_second_live_container_is_rejected_with_both_names(node: DraTree, record
     started(node, train, [41])
     second = shown(record, name="other", runtime_id=OTHER_ID, requests=("trainer",))
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         ensure(node, second)
 
-    assert "container other of pod research/two-workers-0" in str(refusal.value)
-    assert "train of pod research/two-workers-0" in str(refusal.value)
+    assert "container other of pod research/two-workers-0" in str(rejection.value)
+    assert "train of pod research/two-workers-0" in str(rejection.value)
 
 
 @pytest.mark.parametrize("record", [(WARM, TRAIN)], indirect=True)

@@ -48,10 +48,10 @@ def check(facts: ContainerFacts = FACTS, *, results: tuple[PreparedVgpu, ...] = 
     create_check.check_container(facts, [GrantedShares(record=RECORD, results=results)], rules=rules, inventory=INVENTORY)
 
 
-def refused(facts: ContainerFacts, *, results: tuple[PreparedVgpu, ...] = (TRAINER,), rules: NodeRules = RULES) -> str:
-    with pytest.raises(PreconditionFailed) as refusal:
+def rejected(facts: ContainerFacts, *, results: tuple[PreparedVgpu, ...] = (TRAINER,), rules: NodeRules = RULES) -> str:
+    with pytest.raises(PreconditionFailed) as rejection:
         check(facts, results=results, rules=rules)
-    return str(refusal.value)
+    return str(rejection.value)
 
 
 def test_container_with_our_edits_only_is_allowed() -> None:
@@ -63,7 +63,7 @@ def test_container_may_have_2048_mounts_and_no_more() -> None:
 
     check(with_mount(*volumes[1:]))
 
-    assert refused(with_mount(*volumes)) == (
+    assert rejected(with_mount(*volumes)) == (
         f"{WHO} has 2049 mounts; the limit for a container with a GPU share is 2048; use fewer volumes"
     )
 
@@ -101,10 +101,12 @@ def test_granted_results_stand_in_the_claims_order() -> None:
 
 @pytest.mark.parametrize("record", [None, replace(RECORD, state=ClaimState.STARTED)])
 def test_grant_of_a_claim_that_is_not_prepared_is_rejected(record: None) -> None:
-    with pytest.raises(PermissionRefused) as refusal:
+    with pytest.raises(PermissionRefused) as rejection:
         create_check.granted_of(FACTS, CLAIM_UID, record)
 
-    assert str(refusal.value) == Mentions(f"{WHO} presents a grant of claim 3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10", "not prepared")
+    assert str(rejection.value) == Mentions(
+        f"{WHO} presents a grant of claim 3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10", "not prepared"
+    )
 
 
 @pytest.mark.parametrize(
@@ -118,10 +120,10 @@ def test_grant_of_a_claim_that_is_not_prepared_is_rejected(record: None) -> None
     ids=["unknown nonce", "another device's nonce", "wrong request", "an alternative that was not taken"],
 )
 def test_grant_that_prepare_did_not_issue_is_rejected(grant: PresentedGrant) -> None:
-    with pytest.raises(PermissionRefused) as refusal:
+    with pytest.raises(PermissionRefused) as rejection:
         create_check.granted_of(replace(FACTS, grants=(grant,)), CLAIM_UID, RECORD)
 
-    assert str(refusal.value) == Mentions(
+    assert str(rejection.value) == Mentions(
         WHO,
         "grant 4e2893ec0fa33030 of claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10) was not issued by Prepare",
     )
@@ -143,8 +145,8 @@ def test_runtime_handler_of_the_list_is_allowed(handler: str) -> None:
 
 
 def test_pattern_of_handlers_matches_the_whole_name() -> None:
-    assert "kata-nvidia" in refused(replace(FACTS, runtime_handler="kata-nvidia"))
-    assert "Nvidia" in refused(replace(FACTS, runtime_handler="Nvidia"))
+    assert "kata-nvidia" in rejected(replace(FACTS, runtime_handler="kata-nvidia"))
+    assert "Nvidia" in rejected(replace(FACTS, runtime_handler="Nvidia"))
 
 
 SYS_WRITABLE = Mount(destination="/sys", source="sysfs", type="sysfs", options=("nosuid", "noexec", "nodev", "rw"))
@@ -157,7 +159,7 @@ def test_privileged_container_is_allowed_where_the_flag_says_so() -> None:
 
 
 def test_privileged_container_is_rejected_among_other_mounts() -> None:
-    assert refused(PRIVILEGED) == Mentions(f"{WHO} is privileged")
+    assert rejected(PRIVILEGED) == Mentions(f"{WHO} is privileged")
 
 
 def test_half_of_the_signs_of_privilege_is_none() -> None:
@@ -189,14 +191,14 @@ ALSO_SEES = Mentions(f"{WHO} also sees /dev/nvidia3", "no grant")
     ],
 )
 def test_another_gpus_node_is_rejected_under_any_name(device: ContainerDeviceNode) -> None:
-    assert refused(replace(FACTS, devices=(*FACTS.devices, device))) == ALSO_SEES
+    assert rejected(replace(FACTS, devices=(*FACTS.devices, device))) == ALSO_SEES
 
 
 @pytest.mark.parametrize("minor", [0, 253])
 def test_first_and_last_minor_number_are_gpus(minor: int) -> None:
     device = ContainerDeviceNode(path="/dev/mygpu", major=195, minor=minor)
 
-    assert refused(replace(FACTS, devices=(*FACTS.devices, device))) == Mentions(f"also sees /dev/nvidia{minor}")
+    assert rejected(replace(FACTS, devices=(*FACTS.devices, device))) == Mentions(f"also sees /dev/nvidia{minor}")
 
 
 def test_control_nodes_of_nvidia_are_no_gpus() -> None:
@@ -243,7 +245,7 @@ def test_device_node_is_matched_by_the_current_minor() -> None:
     ],
 )
 def test_mount_at_below_or_above_our_destinations_is_rejected(destination: str, ours: str) -> None:
-    assert refused(with_mount(volume(destination))) == Mentions(f"{WHO} has a mount at {destination!r}", "hide", f"{ours}")
+    assert rejected(with_mount(volume(destination))) == Mentions(f"{WHO} has a mount at {destination!r}", "hide", f"{ours}")
 
 
 @pytest.mark.parametrize(
@@ -259,13 +261,13 @@ def test_writable_volume_on_tmp_is_allowed() -> None:
 
 @pytest.mark.parametrize("option", ["ro", "rro"])
 def test_read_only_volume_on_tmp_is_rejected(option: str) -> None:
-    assert refused(with_mount(volume("/tmp", options=("rbind", "rprivate", option)))) == Mentions(WHO, "read-only", "/tmp")
+    assert rejected(with_mount(volume("/tmp", options=("rbind", "rprivate", option)))) == Mentions(WHO, "read-only", "/tmp")
 
 
 def test_mount_with_our_destination_and_another_source_is_the_users() -> None:
     mount = replace(CDI_MOUNTS[2], source="/var/lib/kubelet/pods/x/volumes/evil")
 
-    assert refused(replace(FACTS, mounts=(*CDI_MOUNTS, mount))) == Mentions(
+    assert rejected(replace(FACTS, mounts=(*CDI_MOUNTS, mount))) == Mentions(
         f"{WHO} has a mount at '/etc/ld.so.preload'", "hide", "/etc/ld.so.preload"
     )
 
@@ -274,7 +276,7 @@ def test_mount_like_ours_that_is_writable_is_the_users() -> None:
     """A hostPath volume can name our source and our destination, but not remove the write protection."""
     mount = replace(CDI_MOUNTS[2], options=("rbind", "rprivate", "rw"))
 
-    assert "has a mount at '/etc/ld.so.preload'" in refused(replace(FACTS, mounts=(mount,)))
+    assert "has a mount at '/etc/ld.so.preload'" in rejected(replace(FACTS, mounts=(mount,)))
 
 
 VERSIONED_LIBRARY = replace(CDI_MOUNTS[1], source="/etc/vgpu-manager/libvgpu-control.so.v1.0.0")
@@ -295,13 +297,13 @@ def test_mounts_of_an_earlier_cdi_file_are_allowed() -> None:
     ids=["other destination", "other source", "path below it", "writable"],
 )
 def test_volume_that_resembles_the_versioned_library_is_rejected(mount: Mount) -> None:
-    assert refused(with_mount(mount)) == Mentions(WHO, "/etc/vgpu-manager")
+    assert rejected(with_mount(mount)) == Mentions(WHO, "/etc/vgpu-manager")
 
 
 def test_poison_of_another_claim_is_the_users() -> None:
     mount = replace(CDI_MOUNTS[3], source="/etc/vgpu-manager/claims/11111111-2222-4333-8444-555555555555/created-without-nri")
 
-    assert "has a mount at '/etc/vgpu-manager/config'" in refused(replace(FACTS, mounts=(mount,)))
+    assert "has a mount at '/etc/vgpu-manager/config'" in rejected(replace(FACTS, mounts=(mount,)))
 
 
 # Sources
@@ -329,7 +331,7 @@ def test_poison_of_another_claim_is_the_users() -> None:
     ],
 )
 def test_mount_of_a_source_at_below_or_above_private_paths_is_rejected(source: str, private: str) -> None:
-    assert refused(with_mount(volume("/data", source=source))) == Mentions(
+    assert rejected(with_mount(volume("/data", source=source))) == Mentions(
         f"{WHO} mounts host path {source!r}, which exposes {private}"
     )
 
@@ -354,10 +356,10 @@ def test_mount_of_another_source_is_allowed(mount: Mount) -> None:
 def test_every_kind_of_bind_mount_is_checked(kind: str) -> None:
     mount = Mount(destination="/data", source="/etc/vgpu-manager", type=kind, options=("rw",))
 
-    assert "exposes /etc/vgpu-manager" in refused(with_mount(mount))
+    assert "exposes /etc/vgpu-manager" in rejected(with_mount(mount))
 
 
 def test_bind_by_option_is_checked_whatever_the_type() -> None:
     mount = Mount(destination="/data", source="/etc/vgpu-manager", type="ext4", options=("rbind",))
 
-    assert "exposes /etc/vgpu-manager" in refused(with_mount(mount))
+    assert "exposes /etc/vgpu-manager" in rejected(with_mount(mount))

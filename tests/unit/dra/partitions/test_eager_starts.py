@@ -103,14 +103,14 @@ async def test_container_of_another_pod_is_rejected_and_the_reason_is_reported_t
 ) -> None:
     facts = given(node, EAGER, pod=LATER_POD)
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         await service.record_start(started(facts))
 
-    assert str(refusal.value) == (
+    assert str(rejection.value) == (
         f"container train of pod research/two-workers-1 has request trainer of claim research/two-workers ({CLAIM_UID}), whose "
         "partition was created without NRI for train of pod research/two-workers-0; use a separate claim for this container"
     )
-    assert notebook.told == [(LATER_POD, Reason.START_REFUSED, str(refusal.value))]
+    assert notebook.told == [(LATER_POD, Reason.START_REFUSED, str(rejection.value))]
 
 
 async def test_container_whose_partition_is_made_at_creation_has_none(node: DraTree, service: PartitionsService) -> None:

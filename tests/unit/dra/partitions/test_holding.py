@@ -81,17 +81,17 @@ def test_newer_runtime_id_of_the_same_container_takes_over_while_the_old_one_liv
 
 
 def test_stopped_runtime_id_is_superseded() -> None:
-    with pytest.raises(Superseded) as refusal:
+    with pytest.raises(Superseded) as rejection:
         ensure(holders(replace(BINDING, state=HolderState.STOPPED)))
 
-    assert str(refusal.value) == Mentions("container train of pod research/two-workers-0 (9f3d6c0e4b6a) was stopped")
+    assert str(rejection.value) == Mentions("container train of pod research/two-workers-0 (9f3d6c0e4b6a) was stopped")
 
 
 def test_request_of_a_live_container_is_rejected_naming_both() -> None:
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         ensure(holders(HOLDER, live=frozenset({OTHER})))
 
-    assert str(refusal.value) == Mentions(
+    assert str(rejection.value) == Mentions(
         "container train of pod research/two-workers-0",
         "request trainer of claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10)",
         "container other of pod research/two-workers-1 holds",
@@ -126,10 +126,10 @@ def test_dead_holder_is_evicted_once_the_runtime_has_said_who_lives() -> None:
 
 
 def test_dead_holder_stays_until_the_runtime_has_said_who_lives() -> None:
-    with pytest.raises(NotReady) as refusal:
+    with pytest.raises(NotReady) as rejection:
         ensure(holders(HOLDER), may_evict=False)
 
-    assert str(refusal.value) == Mentions(
+    assert str(rejection.value) == Mentions(
         "container train of pod research/two-workers-0", "not yet reported", "request trainer may still be held"
     )
 

@@ -27,10 +27,10 @@ def node(tmp_path: Path) -> DraTree:
     return DraTree(root=tmp_path)
 
 
-def refused(node: DraTree) -> str:
-    with pytest.raises(PreconditionFailed) as refusal:
+def rejected(node: DraTree) -> str:
+    with pytest.raises(PreconditionFailed) as rejection:
         node.node.check_library_set()
-    return str(refusal.value)
+    return str(rejection.value)
 
 
 def install(node: DraTree, content: bytes) -> None:
@@ -48,7 +48,7 @@ def test_magic_number_of_the_limits_file_is_recognized(machine: str, code: bytes
 def test_library_with_our_magic_number_and_another_layout_is_rejected_until_it_is_replaced(node: DraTree) -> None:
     install(node, stand_in.edited(*stand_in.OTHER_LAYOUT))
 
-    assert "header mismatch" in refused(node)
+    assert "header mismatch" in rejected(node)
 
     install(node, stand_in.library())
     node.node.check_library_set()
@@ -72,20 +72,20 @@ def test_library_that_would_let_a_container_use_the_whole_gpu_is_rejected(
 
     install(node, content)
 
-    assert refused(node) == f"{node.agent.library} {words}; {NEEDED}"
+    assert rejected(node) == f"{node.agent.library} {words}; {NEEDED}"
 
 
 def test_old_library_for_arm_is_rejected(node: DraTree, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("platform.machine", lambda: "aarch64")
     install(node, elf(ARM[:8], machine="aarch64"))  # another number with the same lower half
 
-    assert refused(node) == Mentions("too old")
+    assert rejected(node) == Mentions("too old")
 
 
 def test_preload_list_that_names_another_library_is_rejected(node: DraTree) -> None:
     Path(node.agent.preload_list).write_text("/usr/lib/libjemalloc.so\n")
 
-    assert refused(node) == (
+    assert rejected(node) == (
         f"{node.agent.preload_list} does not list /etc/vgpu-manager/driver/libvgpu-control.so, so no program would load it; "
         f"{NEEDED}"
     )
@@ -98,4 +98,4 @@ def test_file_that_some_user_cannot_use_is_rejected(node: DraTree, file: str, mo
     path = Path(node.agent.root) / file
     path.chmod(mode)
 
-    assert refused(node) == f"{path} is not accessible to all users; run on this node: chmod 0755 {path}"
+    assert rejected(node) == f"{path} is not accessible to all users; run on this node: chmod 0755 {path}"

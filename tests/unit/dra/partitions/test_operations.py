@@ -164,10 +164,10 @@ def test_container_of_a_quarantined_claim_is_told_so(node: DraTree, facts: Conta
     node.ledger.drop_claim(CLAIM_UID, now_s=0.0)
     node.ledger.quarantine(CLAIM_UID, QuarantinedClaim(reason="its checksum does not fit"))
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         node.partitions.ensure(facts, session=SESSION)
 
-    assert str(refusal.value) == Mentions(f"claim {CLAIM_UID} is quarantined (its checksum does not fit)")
+    assert str(rejection.value) == Mentions(f"claim {CLAIM_UID} is quarantined (its checksum does not fit)")
 
 
 # Start
@@ -197,20 +197,20 @@ def test_repeated_start_writes_nothing(
 
 
 def test_start_of_a_container_without_a_partition_is_rejected(node: DraTree) -> None:
-    with pytest.raises(PermissionRefused) as refusal:
+    with pytest.raises(PermissionRefused) as rejection:
         node.partitions.record_start(RUNTIME_ID, 41)
 
-    assert str(refusal.value) == Mentions("container 9f3d6c0e4b6a", "no partition")
+    assert str(rejection.value) == Mentions("container 9f3d6c0e4b6a", "no partition")
 
 
 def test_start_of_a_stopped_container_is_superseded(node: DraTree, facts: ContainerFacts) -> None:
     node.partitions.ensure(facts, session=SESSION)
     node.partitions.stop(RUNTIME_ID)
 
-    with pytest.raises(Superseded) as refusal:
+    with pytest.raises(Superseded) as rejection:
         node.partitions.record_start(RUNTIME_ID, 41)
 
-    assert str(refusal.value) == "container train of pod research/two-workers-0 was stopped; it cannot start again"
+    assert str(rejection.value) == "container train of pod research/two-workers-0 was stopped; it cannot start again"
 
 
 def test_process_outside_the_containers_cgroup_is_rejected(node: DraTree, facts: ContainerFacts) -> None:
@@ -226,10 +226,10 @@ def test_process_in_another_pods_cgroup_is_rejected(node: DraTree, facts: Contai
     node.partitions.ensure(facts, session=SESSION)
     node.run_container(RUNTIME_ID, OTHER_POD, [43])
 
-    with pytest.raises(PermissionRefused) as refusal:
+    with pytest.raises(PermissionRefused) as rejection:
         node.partitions.record_start(RUNTIME_ID, 43)
 
-    assert str(refusal.value) == (
+    assert str(rejection.value) == (
         f"container train of pod research/two-workers-0: process 43 runs in pod {OTHER_POD.uid}, but the binding is for pod "
         f"{POD.uid}"
     )
@@ -312,10 +312,12 @@ def test_pids_of_a_container_that_does_not_hold_the_partition_are_rejected(
     node.partitions.ensure(facts, session=SESSION)
     node.partitions.stop(RUNTIME_ID)
 
-    with pytest.raises(Superseded) as refusal:
+    with pytest.raises(Superseded) as rejection:
         node.partitions.record_pids(CLAIM_UID, PARTITION, runtime_id)
 
-    assert str(refusal.value) == (f"partition {PARTITION} of claim {CLAIM_UID} is no longer held by container {runtime_id[:12]}")
+    assert str(rejection.value) == (
+        f"partition {PARTITION} of claim {CLAIM_UID} is no longer held by container {runtime_id[:12]}"
+    )
 
 
 def test_list_that_the_library_cannot_use_is_not_written(node: DraTree, facts: ContainerFacts) -> None:
@@ -359,10 +361,10 @@ def test_release_of_an_unknown_id_succeeds_and_its_late_ensure_does_not(node: Dr
     node.partitions.stop(RUNTIME_ID)
     node.partitions.remove(RUNTIME_ID)
 
-    with pytest.raises(Superseded) as refusal:
+    with pytest.raises(Superseded) as rejection:
         node.partitions.ensure(facts, session=SESSION)
 
-    assert str(refusal.value) == Mentions("container train of pod research/two-workers-0 (9f3d6c0e4b6a) was released")
+    assert str(rejection.value) == Mentions("container train of pod research/two-workers-0 (9f3d6c0e4b6a) was released")
     assert node.reader.partitions(CLAIM_UID) == []
 
 

@@ -49,10 +49,10 @@ def check(container: ConsumerContainer, *, allows_privileged: bool = False) -> N
     ],
 )
 def test_container_that_could_lift_its_limits_is_rejected(container: ConsumerContainer, words: str) -> None:
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         check(container)
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words
 
 
 def test_container_with_volumes_elsewhere_is_no_matter() -> None:

@@ -73,10 +73,10 @@ def test_second_live_container_is_rejected_with_both_names(node: DraTree, record
     run(node, record, "server", NEXT_RUNTIME_ID, pids=(51,))
     serve = Registrant(runtime_id=NEXT_RUNTIME_ID, pod_uid=POD.uid, pid=51, container=ContainerName("serve"))
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         node.eager_bindings.bind(uuid_of(record, SERVE_PARTITION.name), serve)
 
-    assert str(refusal.value) == Mentions(
+    assert str(rejection.value) == Mentions(
         "container serve of pod research/two-workers-0",
         "requests server of claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10)",
         "container warm of pod research/two-workers-0 holds",
@@ -109,10 +109,10 @@ def test_container_of_another_pod_with_a_copied_uuid_is_rejected(node: DraTree, 
     node.run_container(RUNTIME_ID, OTHER_POD, [41], mounts=facts.mounts)
     before = node.snapshot()
 
-    with pytest.raises(PermissionRefused) as refusal:
+    with pytest.raises(PermissionRefused) as rejection:
         node.eager_bindings.bind(uuid_of(record, TRAIN_PARTITION.name), replace(CALLER, pod_uid=OTHER_POD.uid))
 
-    assert str(refusal.value) == (
+    assert str(rejection.value) == (
         f"container train (9f3d6c0e4b6a) of pod {OTHER_POD.uid} registers for a partition of claim research/two-workers "
         f"({CLAIM_UID}) that was created for train of pod research/two-workers-0 ({POD.uid})"
     )
@@ -146,10 +146,10 @@ def test_container_that_does_not_say_who_it_is_must_see_the_partition_that_it_re
 
 @pytest.mark.usefixtures("record")
 def test_unknown_uuid_is_rejected_without_repeating_it(node: DraTree) -> None:
-    with pytest.raises(PermissionRefused) as refusal:
+    with pytest.raises(PermissionRefused) as rejection:
         node.eager_bindings.bind(RegisterUuid("6d0c1c5e-0e4b-4a7d-8a52-4f2a70f3c009"), CALLER)
 
-    assert str(refusal.value) == "no partition on this node has this register UUID"
+    assert str(rejection.value) == "no partition on this node has this register UUID"
 
 
 def test_unprepared_claim_is_not_registered_for(node: DraTree, record: ClaimRecord) -> None:

@@ -59,10 +59,10 @@ def check(table: str) -> None:
     start_check.check_mount_table(parse_mountinfo(table), EXPECTED, private=PRIVATE, who=WHO)
 
 
-def refused(table: str) -> str:
-    with pytest.raises(PreconditionFailed) as refusal:
+def rejected(table: str) -> str:
+    with pytest.raises(PreconditionFailed) as rejection:
         check(table)
-    return str(refusal.value)
+    return str(rejection.value)
 
 
 def without(destination: str) -> str:
@@ -119,7 +119,7 @@ def test_scratch_of_a_container_that_an_earlier_version_made_passes() -> None:
 def test_scratch_without_its_tmpfs_is_rejected() -> None:
     table = "".join(line for line in TABLE.splitlines(keepends=True) if " 0:126 " not in line)
 
-    assert refused(table) == Mentions("/tmp/.vgpu_lock", "not the expected", "ext4 8:1 /vol/etc/vgpu-manager/scratch")
+    assert rejected(table) == Mentions("/tmp/.vgpu_lock", "not the expected", "ext4 8:1 /vol/etc/vgpu-manager/scratch")
 
 
 @pytest.mark.parametrize("file", ["libvgpu-control.so", "ld.so.preload", "registry/device-client"])
@@ -139,13 +139,13 @@ def test_limits_that_were_replaced_are_rejected() -> None:
     """A recreated partition directory belongs to another container."""
     table = TABLE.replace(f"{PARTITION}/config ", f"{PARTITION}/config//deleted ")
 
-    assert refused(table) == Mentions("/etc/vgpu-manager/config", "not the expected")
+    assert rejected(table) == Mentions("/etc/vgpu-manager/config", "not the expected")
 
 
 def test_volume_mounted_over_our_limits_through_an_image_symlink_is_rejected() -> None:
     table = TABLE + "1200 1109 8:1 /vol/pods/evil /etc/vgpu-manager/config rw - ext4 /dev/sda1 rw\n"
 
-    assert refused(table) == Mentions(
+    assert rejected(table) == Mentions(
         f"{WHO}: /etc/vgpu-manager/config", "not the expected", "ext4 8:1 /vol/pods/evil mounted at /etc/vgpu-manager/config"
     )
 
@@ -153,13 +153,13 @@ def test_volume_mounted_over_our_limits_through_an_image_symlink_is_rejected() -
 def test_volume_over_the_parent_is_rejected() -> None:
     table = TABLE + "1200 1102 8:1 /vol/pods/evil /etc rw - ext4 /dev/sda1 rw\n"
 
-    assert refused(table) == Mentions("/etc/vgpu-manager", "not the expected", "ext4 8:1 /vol/pods/evil mounted at /etc:")
+    assert rejected(table) == Mentions("/etc/vgpu-manager", "not the expected", "ext4 8:1 /vol/pods/evil mounted at /etc:")
 
 
 def test_another_partitions_limits_are_rejected() -> None:
     other = PARTITION.replace("_train", "_serve")
 
-    assert refused(TABLE.replace(PARTITION, other)) == Mentions(
+    assert rejected(TABLE.replace(PARTITION, other)) == Mentions(
         "/etc/vgpu-manager/config", "not the expected", f"ext4 8:1 /vol{other}"
     )
 
@@ -167,32 +167,32 @@ def test_another_partitions_limits_are_rejected() -> None:
 def test_same_path_of_another_file_system_is_rejected() -> None:
     table = TABLE.replace(f"8:1 /vol{PARTITION}/config", f"8:2 /vol{PARTITION}/config")
 
-    assert refused(table) == Mentions("/etc/vgpu-manager/config", "not the expected", "ext4 8:2")
+    assert rejected(table) == Mentions("/etc/vgpu-manager/config", "not the expected", "ext4 8:2")
 
 
 def test_library_at_the_same_path_of_another_file_system_is_rejected() -> None:
     table = TABLE.replace("8:1 /vol/etc/vgpu-manager/libvgpu", "8:2 /vol/etc/vgpu-manager/libvgpu")
 
-    assert refused(table) == Mentions("libvgpu-control.so is not the expected", "ext4 8:2")
+    assert rejected(table) == Mentions("libvgpu-control.so is not the expected", "ext4 8:2")
 
 
 def test_tmpfs_on_tmp_does_not_replace_a_missing_scratch_mount() -> None:
     tmp = "1106 1102 0:140 / /tmp rw - tmpfs tmpfs rw\n"
     table = re.sub(r"(111[78]) 1102", r"\1 1106", without("/tmp/.sm_node")).replace("1108 1102", f"{tmp}1108 1102")
 
-    assert refused(table) == Mentions("/tmp/.sm_node is not the expected", "tmpfs 0:140 / mounted at /tmp:")
+    assert rejected(table) == Mentions("/tmp/.sm_node is not the expected", "tmpfs 0:140 / mounted at /tmp:")
 
 
 def test_scratch_that_is_a_whole_disk_is_rejected() -> None:
     table = TABLE.replace("0:127 / /tmp/.vmem_node rw - tmpfs tmpfs", "8:3 / /tmp/.vmem_node rw - ext4 /dev/sdb")
 
-    assert refused(table) == Mentions("/tmp/.vmem_node is not the expected", "ext4 8:3")
+    assert rejected(table) == Mentions("/tmp/.vmem_node is not the expected", "ext4 8:3")
 
 
 def test_only_the_programs_need_a_mount_without_noexec() -> None:
     check(TABLE.replace(" rw - tmpfs", " rw,noexec - tmpfs").replace("/config ro", "/config ro,noexec"))
 
-    assert refused(TABLE.replace("device-client ro", "device-client ro,noexec")) == Mentions("device-client is mounted noexec")
+    assert rejected(TABLE.replace("device-client ro", "device-client ro,noexec")) == Mentions("device-client is mounted noexec")
 
 
 def test_hosts_proc_may_have_another_device_number_than_ours() -> None:
@@ -207,35 +207,35 @@ def test_hosts_proc_may_have_another_device_number_than_ours() -> None:
 def test_private_files_are_rejected_also_below_one_of_our_mounts() -> None:
     hidden = "1107 1102 8:1 /vol/etc/vgpu-manager/claims /etc/vgpu-manager rw - ext4 /dev/sda1 rw\n"
 
-    assert refused(TABLE.replace("1108 1102", f"{hidden}1108 1107")) == Mentions("/vol/etc/vgpu-manager/claims", "exposes")
+    assert rejected(TABLE.replace("1108 1102", f"{hidden}1108 1107")) == Mentions("/vol/etc/vgpu-manager/claims", "exposes")
 
 
 def test_scratch_redirected_by_a_symlink_in_a_shared_tmp_is_rejected() -> None:
     """runc follows the link and mounts our tmpfs at its target, which leaves the destination bare."""
     table = TABLE.replace(" /tmp/.vgpu_lock ", " /data/elsewhere ")
 
-    assert refused(table) == Mentions(f"{WHO}: /tmp/.vgpu_lock", "not the expected", "overlay 0:121 / mounted at /:")
+    assert rejected(table) == Mentions(f"{WHO}: /tmp/.vgpu_lock", "not the expected", "overlay 0:121 / mounted at /:")
 
 
 def test_scratch_that_is_not_a_tmpfs_is_rejected() -> None:
     table = TABLE.replace("0:127 / /tmp/.vmem_node rw - tmpfs tmpfs", "8:1 /vol/x /tmp/.vmem_node rw - ext4 /dev/sda1")
 
-    assert refused(table) == Mentions("/tmp/.vmem_node", "not the expected", "ext4 8:1 /vol/x")
+    assert rejected(table) == Mentions("/tmp/.vmem_node", "not the expected", "ext4 8:1 /vol/x")
 
 
 def test_scratch_that_is_a_folder_of_a_tmpfs_is_rejected() -> None:
     table = TABLE.replace("0:128 / /tmp/.sm_node", "0:128 /shared /tmp/.sm_node")
 
-    assert refused(table) == Mentions("/tmp/.sm_node", "not the expected", "tmpfs 0:128 /shared")
+    assert rejected(table) == Mentions("/tmp/.sm_node", "not the expected", "tmpfs 0:128 /shared")
 
 
 @pytest.mark.parametrize("destination", ["/etc/vgpu-manager/config", "/etc/ld.so.preload", "/tmp/.sm_node"])
 def test_missing_mount_is_rejected(destination: str) -> None:
-    assert refused(without(destination)) == Mentions(f"{destination}", "not the expected")
+    assert rejected(without(destination)) == Mentions(f"{destination}", "not the expected")
 
 
 def test_empty_table_is_rejected() -> None:
-    assert refused("") == Mentions("/etc/vgpu-manager", "not the expected", "no mount at all")
+    assert rejected("") == Mentions("/etc/vgpu-manager", "not the expected", "no mount at all")
 
 
 @pytest.mark.parametrize(
@@ -250,7 +250,7 @@ def test_empty_table_is_rejected() -> None:
 def test_further_mount_below_ours_is_rejected(parent: int, path: str) -> None:
     table = TABLE + f"1200 {parent} 8:1 /vol/pods/evil {path} rw - ext4 /dev/sda1 rw\n"
 
-    assert refused(table) == f"{WHO}: unexpected mount at {path}: ext4 8:1 /vol/pods/evil mounted at {path}; remove the volume"
+    assert rejected(table) == f"{WHO}: unexpected mount at {path}: ext4 8:1 /vol/pods/evil mounted at {path}; remove the volume"
 
 
 @pytest.mark.parametrize(
@@ -269,7 +269,7 @@ def test_volume_that_reaches_private_node_files_is_rejected_by_any_path(shown: s
     device, root, place = shown.split()
     table = TABLE + f"1200 1102 {shown} ro - some x rw\n"
 
-    assert refused(table) == Mentions(f"{WHO}: some {device} {root} mounted at {place}", "exposes")
+    assert rejected(table) == Mentions(f"{WHO}: some {device} {root} mounted at {place}", "exposes")
 
 
 @pytest.mark.parametrize(
@@ -282,7 +282,7 @@ def test_volume_beside_the_nodes_own_files_is_no_matter(shown: str) -> None:
 def test_our_own_files_at_their_place_must_be_read_only() -> None:
     table = TABLE.replace("/etc/vgpu-manager/config ro", "/etc/vgpu-manager/config rw")
 
-    assert refused(table) == Mentions(WHO, "volume", "/etc/vgpu-manager/config writable; remove the volume")
+    assert rejected(table) == Mentions(WHO, "volume", "/etc/vgpu-manager/config writable; remove the volume")
 
 
 def volumes(count: int, *, name: str = "") -> str:
@@ -293,17 +293,17 @@ def test_table_with_2048_mounts_is_read_and_a_larger_one_is_rejected() -> None:
     most = TABLE + volumes(2048 - len(TABLE.splitlines()))
 
     assert len(start_check.parse_mount_table(most.encode(), who=WHO)) == 2048
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         start_check.parse_mount_table((most + TABLE.splitlines(keepends=True)[2]).encode(), who=WHO)
-    assert str(refusal.value) == Mentions(f"{WHO} has 2049 mounts", "limit", "2048")
+    assert str(rejection.value) == Mentions(f"{WHO} has 2049 mounts", "limit", "2048")
 
 
 def test_few_mounts_with_very_long_paths_are_rejected() -> None:
     table = (TABLE + volumes(1100, name="x" * 4000)).encode()
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         start_check.parse_mount_table(table[: start_check.READ_BYTES], who=WHO)
-    assert str(refusal.value) == Mentions(WHO, "mount table", "4 MiB")
+    assert str(rejection.value) == Mentions(WHO, "mount table", "4 MiB")
 
 
 def test_further_mount_that_ours_hides_is_no_matter() -> None:

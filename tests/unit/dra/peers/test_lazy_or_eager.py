@@ -144,10 +144,10 @@ async def test_a_node_that_requires_nri_rejects_a_claim_instead_of_making_it_eag
     clock.now_s += 3600
     monkeypatch.setattr(lazy_or_eager, "FIRST_SESSION_S", 0.0)
 
-    with pytest.raises(PreconditionFailed) as refusal:
+    with pytest.raises(PreconditionFailed) as rejection:
         await choosing.choose()
 
-    assert str(refusal.value) == (
+    assert str(rejection.value) == (
         "nri-plugin has no session with the container runtime, and this node requires NRI to prepare GPU shares; the pod starts "
         "when nri-plugin reconnects; if that takes minutes, ask a cluster administrator to check nri-plugin's /readyz"
     )

@@ -43,12 +43,12 @@ async def test_rejection_is_counted_and_logged_completely(
     metrics = Metrics()
     service = service_of(node, metrics)
 
-    with capture_logs() as lines, pytest.raises(VgpuError) as refusal:
+    with capture_logs() as lines, pytest.raises(VgpuError) as rejection:
         await call(service)
 
     assert metrics.registry.get_sample_value("vgpu_dra_events_total", {"reason": f"{operation}_refused"}) == 1
     (line,) = [line for line in lines if line["event"] == f"{operation} rejected"]
-    assert (line["outcome"], line["reason"]) == (type(refusal.value).__name__, str(refusal.value))
+    assert (line["outcome"], line["reason"]) == (type(rejection.value).__name__, str(rejection.value))
     assert line["container_id"] == RUNTIME_ID
     assert line["duration_ms"] >= 0
 

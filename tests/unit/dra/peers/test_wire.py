@@ -98,10 +98,10 @@ def test_malformed_container_is_rejected_naming_the_field(change: Callable[[part
     message = container()
     change(message)
 
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         wire.container_facts(message)
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words
 
 
 def test_replayed_container_with_a_malformed_grant_has_no_facts() -> None:
@@ -190,10 +190,10 @@ def test_field_of_another_wire_type_really_comes_through_the_decoder() -> None:
     ],
 )
 def test_malformed_holder_is_rejected_naming_the_field(fields: dict[str, object], words: str) -> None:
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         wire.holder(pids_request(**fields))
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words
 
 
 def test_claims_of_a_call_are_messages_with_a_uid() -> None:

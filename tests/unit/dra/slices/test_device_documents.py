@@ -34,7 +34,7 @@ ATTRIBUTES = {
 }
 
 
-def refusals(*devices: Any) -> list[str]:
+def rejections(*devices: Any) -> list[str]:
     """What an API server says against a slice of these devices."""
     pool = {"name": "node-a", "generation": 1, "resourceSliceCount": 1}
     spec = {"driver": "manager.nvidia.com", "nodeName": "node-a", "pool": pool, "devices": list(devices)}
@@ -64,7 +64,7 @@ def test_shares_that_need_no_nri_say_so() -> None:
     device = device_documents.vgpu(h100(0), INVENTORY, ratios=Ratios(), needs_nri=False)
 
     assert device["attributes"]["worksWithoutNri"] == {"bool": True}
-    assert refusals(device) == []
+    assert rejections(device) == []
 
 
 def test_a_whole_gpu_is_one_device_with_its_memory() -> None:
@@ -102,7 +102,7 @@ def test_a_mig_device_of_the_whole_gpu_is_within_the_apis_limit() -> None:
     device = device_documents.mig(replace(MIG, profile_id=0, start=0, size=8), h100(0), INVENTORY)
 
     assert [name for name in device["capacity"] if name.startswith("memorySlice")] == [f"memorySlice{i}" for i in range(8)]
-    assert refusals(device) == []
+    assert rejections(device) == []
 
 
 def test_oversubscribed_gpu_publishes_more_capacity_but_no_share_exceeds_the_whole_gpus_compute() -> None:
@@ -142,7 +142,7 @@ def test_every_number_lies_on_the_apis_grid(memory_bytes: int, cores: int, memor
     gpu = replace(h100(0), memory_bytes=memory_bytes)
     ratios = Ratios(cores_percent=cores, memory_percent=memory)
 
-    assert refusals(device_documents.vgpu(gpu, INVENTORY, ratios=ratios), device_documents.whole(gpu, INVENTORY)) == []
+    assert rejections(device_documents.vgpu(gpu, INVENTORY, ratios=ratios), device_documents.whole(gpu, INVENTORY)) == []
 
 
 def test_what_the_driver_does_not_say_is_left_out() -> None:
@@ -182,4 +182,4 @@ def test_shares_and_the_whole_gpu_have_the_nvlink_group(group: int | None, attri
     devices.append(device_documents.whole(gpu, INVENTORY))
 
     assert [device["attributes"].get("nvlinkGroup") for device in devices] == [attribute, attribute]
-    assert refusals(*devices) == []
+    assert rejections(*devices) == []

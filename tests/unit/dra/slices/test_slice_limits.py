@@ -37,11 +37,11 @@ def counter_counts(found: devices.PublishedDevices) -> list[int]:
 @pytest.mark.parametrize("model", gpu_models.NAMES)
 def test_nothing_of_a_gpu_model_is_withheld_or_invalid(model: str) -> None:
     for gpus, rules in nodes_by_mode(model).values():
-        refusals = [
+        rejections = [
             slice_rules.refusals(resource_slice, release=(1, 37)) for resource_slice in published("node", *gpus, rules=rules)
         ]
 
-        assert (offer(*gpus, rules=rules).withheld, [reasons for reasons in refusals if reasons]) == ((), [])
+        assert (offer(*gpus, rules=rules).withheld, [reasons for reasons in rejections if reasons]) == ((), [])
 
 
 @pytest.mark.parametrize(

@@ -307,22 +307,22 @@ def test_both_views_of_one_directory_are_accepted(tmp_path: Path) -> None:
 def test_two_directories_are_rejected(tmp_path: Path, mounted: str) -> None:
     procfs = views(tmp_path, f"7 0 0:9 / / rw - overlay o rw\n8 7 {mounted} {tmp_path}/agent rw - ext4 b rw\n")
 
-    with pytest.raises(StartFailed) as refusal:
+    with pytest.raises(StartFailed) as rejection:
         startup.check_host_manager_dir(Layout(PurePosixPath(tmp_path / "agent")), Layout(PurePosixPath("/data/vgpu")), procfs)
 
-    assert str(refusal.value) == (
+    assert str(rejection.value) == (
         f"--manager-dir {tmp_path}/agent is not the host's /data/vgpu: the runtime would mount another directory; mount that one "
         "here, or correct --host-manager-dir, which must be a path without symlinks"
     )
 
 
 def test_manager_directory_that_is_missing_is_rejected_naming_it(tmp_path: Path) -> None:
-    with pytest.raises(StartFailed) as refusal:
+    with pytest.raises(StartFailed) as rejection:
         startup.check_host_manager_dir(
             Layout(PurePosixPath(tmp_path / "m")), Layout(PurePosixPath("/data/vgpu")), views(tmp_path, HOST)
         )
 
-    assert str(refusal.value) == f"cannot find the manager directory {tmp_path}/m: No such file or directory (--manager-dir)"
+    assert str(rejection.value) == f"cannot find the manager directory {tmp_path}/m: No such file or directory (--manager-dir)"
 
 
 def test_views_are_not_compared_where_the_host_shows_no_mounts(tmp_path: Path) -> None:

@@ -206,7 +206,7 @@ GPUS = [entry("gpus", claim="two-workers")]
     ],
 )
 def test_malformed_pod_is_rejected_naming_the_field(doc: dict[str, Any], words: str) -> None:
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         consumer_pod(doc, CLAIM)
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words

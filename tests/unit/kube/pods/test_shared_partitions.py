@@ -53,16 +53,16 @@ def plan(*containers: ConsumerContainer, requests: Collection[str] = ("a", "b"))
     return sorted(([c.name for c in component.containers], list(component.requests)) for component in found.components)
 
 
-def refusal(*pods: ConsumerPod, requests: Collection[str] = ("a", "b")) -> str:
+def rejection(*pods: ConsumerPod, requests: Collection[str] = ("a", "b")) -> str:
     """The one reason why there is no plan."""
-    refused = plan_partitions(CLAIM, [RequestName(r) for r in requests], pods)
-    assert isinstance(refused, PartitionsRejected), refused
-    (reason,) = refused.reasons
+    rejected = plan_partitions(CLAIM, [RequestName(r) for r in requests], pods)
+    assert isinstance(rejected, PartitionsRejected), rejected
+    (reason,) = rejected.reasons
     return reason
 
 
-def refused(*containers: ConsumerContainer, requests: Collection[str] = ("a", "b")) -> str:
-    return refusal(ConsumerPod(pod=POD, containers=containers), requests=requests)
+def rejected(*containers: ConsumerContainer, requests: Collection[str] = ("a", "b")) -> str:
+    return rejection(ConsumerPod(pod=POD, containers=containers), requests=requests)
 
 
 class TestUpstreamsExamples:
@@ -150,7 +150,7 @@ def test_sidecar_shares_with_the_init_container_before_it() -> None:
 
 
 def test_concurrent_containers_cannot_share_one_request() -> None:
-    assert refused(consumer("train", "a"), consumer("serve", None)) == (
+    assert rejected(consumer("train", "a"), consumer("serve", None)) == (
         f"{WHO}: containers serve and train of pod research/two-workers-0 can run concurrently and share request a; {ONE_HOLDER}"
     )
 
@@ -158,13 +158,13 @@ def test_concurrent_containers_cannot_share_one_request() -> None:
 def test_shared_requests_are_named_up_to_a_limit() -> None:
     requests = [f"r{i}" for i in range(9)]
 
-    message = refused(consumer("x", None), consumer("y", None), requests=requests)
+    message = rejected(consumer("x", None), consumer("y", None), requests=requests)
 
     assert "can run concurrently and share requests r0, r1, r2, r3, r4 and 4 more; " in message
 
 
 def test_containers_that_another_joins_into_one_partition_are_rejected_without_nri() -> None:
-    assert refused(init("warm", 0, None), consumer("train", "a"), consumer("serve", "b")) == Mentions(
+    assert rejected(init("warm", 0, None), consumer("train", "a"), consumer("serve", "b")) == Mentions(
         f"{WHO}: containers serve and train of pod research/two-workers-0", "one partition", "requests a, b"
     )
 
@@ -172,10 +172,10 @@ def test_containers_that_another_joins_into_one_partition_are_rejected_without_n
 def test_every_pair_of_containers_that_cannot_share_is_named() -> None:
     containers = (consumer("x", "a"), consumer("y", "a", "b"), consumer("z", "b"))
 
-    refused = plan_partitions(CLAIM, REQUESTS, [ConsumerPod(pod=POD, containers=containers)])
+    rejected = plan_partitions(CLAIM, REQUESTS, [ConsumerPod(pod=POD, containers=containers)])
 
-    assert isinstance(refused, PartitionsRejected)
-    assert [reason.removeprefix(f"{WHO}: containers ").split(";")[0] for reason in refused.reasons] == [
+    assert isinstance(rejected, PartitionsRejected)
+    assert [reason.removeprefix(f"{WHO}: containers ").split(";")[0] for reason in rejected.reasons] == [
         "x and y of pod research/two-workers-0 can run concurrently and share request a",
         "y and z of pod research/two-workers-0 can run concurrently and share request b",
         Mentions("x and z of pod research/two-workers-0", "one partition", "requests a, b"),
@@ -190,11 +190,11 @@ def test_claim_of_several_pods_is_rejected_naming_two_of_them() -> None:
         containers=(consumer("x", "b"),),
     )
 
-    assert refusal(first, second) == refusal(second, first)
-    assert refusal(first, second) == Mentions(
+    assert rejection(first, second) == rejection(second, first)
+    assert rejection(first, second) == Mentions(
         f"{WHO}: pods research/another and research/two-workers-0 use its vGPU requests", "one pod"
     )
-    assert "pods research/another and research/two-workers-0 and 1 more use " in refusal(third, first, second)
+    assert "pods research/another and research/two-workers-0 and 1 more use " in rejection(third, first, second)
 
 
 def test_pod_that_uses_no_vgpu_request_of_the_claim_is_no_obstacle() -> None:
@@ -214,7 +214,7 @@ def test_pod_that_uses_only_what_is_no_vgpu_needs_no_partition() -> None:
 
 @pytest.mark.parametrize("pods", [[], [ConsumerPod(pod=POD, containers=())]])
 def test_claim_that_no_container_refers_to_is_rejected(pods: list[ConsumerPod]) -> None:
-    assert refusal(*pods) == Mentions(WHO, "no container")
+    assert rejection(*pods) == Mentions(WHO, "no container")
 
 
 REQUESTS = [RequestName(r) for r in ("a", "b", "c", "d")]

@@ -163,9 +163,9 @@ def test_ctrl_c_ends_the_program(terminal: Terminal) -> None:
 
 
 def test_invalid_port_is_rejected(terminal: Terminal) -> None:
-    refused = terminal.type("ui", "--port", "99999")
+    rejected = terminal.type("ui", "--port", "99999")
 
-    assert (refused.returncode, refused.stderr.splitlines()[-1]) == (
+    assert (rejected.returncode, rejected.stderr.splitlines()[-1]) == (
         2,
         "kubectl vgpu ui: error: argument --port: 99999 is not a valid port; expected a number up to 65535",
     )

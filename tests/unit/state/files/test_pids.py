@@ -34,10 +34,10 @@ def test_thousand_pids_are_the_most() -> None:
     ],
 )
 def test_list_that_the_library_cannot_use_is_rejected(found: list[int], words: str) -> None:
-    with pytest.raises(MalformedInput) as refusal:
+    with pytest.raises(MalformedInput) as rejection:
         pids.encode_pids(found)
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words
 
 
 def test_what_is_no_pid_is_skipped_when_reading() -> None:

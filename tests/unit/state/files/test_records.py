@@ -136,17 +136,17 @@ def test_record_with_one_byte_changed_is_rejected_or_equal() -> None:
     """Every position of the example file, each with another letter, one bit less and a NUL."""
     good = (EXAMPLES / "claim.json").read_bytes()
     believed: set[ClaimRecord] = set()
-    refused = 0
+    rejected = 0
 
     for at in range(len(good)):
         for value in {ord("z"), good[at] ^ 1, 0} - {good[at]}:
             try:
                 believed.add(records.decode_record(good[:at] + bytes([value]) + good[at + 1 :]))
             except records.RecordUnusable:
-                refused += 1
+                rejected += 1
 
     assert believed <= {RECORD}
-    assert refused > 3000
+    assert rejected > 3000
 
 
 @pytest.mark.parametrize("size", [0, 1, 2, 700, 1493])
@@ -235,10 +235,10 @@ def test_record_of_the_first_form_has_no_field_that_the_first_reader_did_not_kno
 def test_record_for_a_newer_reader_is_rejected_with_that_reason() -> None:
     doc = json.loads((EXAMPLES / "claim.json").read_text())
 
-    with pytest.raises(records.RecordUnusable) as refusal:
+    with pytest.raises(records.RecordUnusable) as rejection:
         records.decode_record(json.dumps({**doc, "min_reader": 7}).encode())
 
-    assert str(refusal.value) == "claim record needs a reader of version 7, this one is 6: upgrade again"
+    assert str(rejection.value) == "claim record needs a reader of version 7, this one is 6: upgrade again"
 
 
 def test_record_of_a_newer_writer_that_this_reader_may_read_is_read() -> None:
@@ -266,10 +266,10 @@ def _without(field: str) -> dict[str, Any]:
     ],
 )
 def test_record_of_another_shape_is_rejected_naming_the_field(doc: object, words: str) -> None:
-    with pytest.raises(records.RecordUnusable) as refusal:
+    with pytest.raises(records.RecordUnusable) as rejection:
         records.decode_record(json.dumps(doc).encode())
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words
 
 
 def test_record_with_an_invalid_uid_is_rejected_although_its_checksum_matches() -> None:
@@ -294,10 +294,10 @@ def test_record_with_an_invalid_uid_is_rejected_although_its_checksum_matches() 
 def test_binding_with_a_wrong_field_is_rejected_naming_it(field: str, value: object, words: str) -> None:
     doc = json.loads(bindings.encode_binding(BINDING))
 
-    with pytest.raises(bindings.BindingUnusable) as refusal:
+    with pytest.raises(bindings.BindingUnusable) as rejection:
         bindings.decode_binding(json.dumps({**doc, field: value}).encode())
 
-    assert str(refusal.value) == words
+    assert str(rejection.value) == words
 
 
 @pytest.mark.parametrize(

@@ -79,10 +79,10 @@ async def test_before_the_first_gpu_only_a_share_that_says_all_has_a_size(wish: 
     known = _known()
     known.largest(RequestedDevices(request="gpu", device_class="own", kind=Kind.SHARE, **_ALL_SAID))
 
-    with pytest.raises(NotReady) as refusal:
+    with pytest.raises(NotReady) as rejection:
         known.largest(RequestedDevices(request="gpu", device_class="own", **wish))
 
-    assert str(refusal.value) == (
+    assert str(rejection.value) == (
         "request gpu has no upper bound, because no matching GPU is known yet; wait for one, or request a share with `memory` "
         "and `cores`"
     )

@@ -125,11 +125,11 @@ async def test_template_is_charged_as_its_claims_will_be(bench: Bench) -> None:
     amount_of = partial(claim_amount, gpus=KnownGpus(bench.view))
     judge = BudgetValidator(bench.api, Reservations(bench.api, "vgpu-manager"), amount_of, (), claim_spec=bench.view.claim_spec)
 
-    async def refusals(model: str) -> tuple[str, ...]:
+    async def rejections(model: str) -> tuple[str, ...]:
         template = template_of(claim(a=devices(GPU, selector=f"{THEIRS}.productName.contains('{model}')")))
         return (await judge(creation("resourceclaimtemplates", template))).refusals
 
-    assert (await refusals("L4"), await refusals("H100")) == ((), (Mentions("limited to 30 GiB"),))
+    assert (await rejections("L4"), await rejections("H100")) == ((), (Mentions("limited to 30 GiB"),))
 
 
 async def test_users_class_that_still_selects_nvidias_driver_gets_a_warning(bench: Bench) -> None:

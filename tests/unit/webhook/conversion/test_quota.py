@@ -152,9 +152,9 @@ async def test_concurrent_pods_on_two_replicas_do_not_exceed_the_quota(bench: Be
     set_quota(bench, {MEMORY: "10000"})
     replicas = (replica, Replica(bench))
 
-    refusals = await asyncio.gather(*(replicas[i % 2].admit(f"pod-{i}") for i in range(12)))
+    rejections = await asyncio.gather(*(replicas[i % 2].admit(f"pod-{i}") for i in range(12)))
 
-    assert refusals.count(()) == 3
+    assert rejections.count(()) == 3
 
 
 async def test_reservation_allows_a_retry_and_expires_if_the_pod_is_never_stored(bench: Bench, replica: Replica) -> None:

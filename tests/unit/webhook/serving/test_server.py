@@ -23,7 +23,7 @@ from vgpu_webhook.serving.server import Limits
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
-async def _refuse(review: Review) -> AdmissionResponse:
+async def _reject(review: Review) -> AdmissionResponse:
     return AdmissionResponse(refusals=(f"{review.object['metadata']['name']} asks for too much",))
 
 
@@ -44,7 +44,7 @@ async def _give_up(_: Review) -> AdmissionResponse:
     raise TimeoutError("the rule's own reason")
 
 
-_JUDGES = {"late": _give_up, "advice": _warn, "refused": _refuse, "failed": _fail, "hanging": _hang}
+_JUDGES = {"late": _give_up, "advice": _warn, "refused": _reject, "failed": _fail, "hanging": _hang}
 
 
 @pytest.fixture
