@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import socket
 import stat
@@ -134,3 +135,15 @@ def test_own_socket_is_withdrawn_and_a_successors_is_not(short_dir: Path) -> Non
     sockets.withdraw(path, identity)
     first.close()
     second.close()
+
+
+async def test_client_that_connects_while_an_accept_is_cancelled_stays_in_the_backlog(short_dir: Path) -> None:
+    with sockets.publish(short_dir / "s.sock", mode=0o600) as listener:
+        accepting = asyncio.create_task(sockets.accept(listener))
+        await asyncio.sleep(0)
+        connect(short_dir / "s.sock")
+        asyncio.get_running_loop().call_soon(accepting.cancel)  # in the iteration that finds the listener readable
+        await asyncio.wait([accepting])
+
+        with listener.accept()[0] as connection:
+            assert (accepting.cancelled(), connection.recv(1)) == (True, b"")

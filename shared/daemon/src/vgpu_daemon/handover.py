@@ -12,8 +12,9 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable
 from dataclasses import dataclass
+
+from vgpu_daemon.sockets import wait_ready
 
 KIND = socket.SOCK_SEQPACKET
 _MAX_BYTES = 512
@@ -68,7 +69,7 @@ async def send(connection: socket.socket, message: bytes, *descriptors: int) -> 
             socket.send_fds(connection, [message], descriptors)
         except BlockingIOError:
             loop = asyncio.get_running_loop()
-            await _ready(loop.add_writer, connection, loop.remove_writer)
+            await wait_ready(loop.add_writer, connection, loop.remove_writer)
         else:
             return
 
@@ -105,15 +106,6 @@ async def receive_any(connection: socket.socket, *, max_bytes: int) -> tuple[byt
             message, descriptors, _, _ = socket.recv_fds(connection, max_bytes, 1)
         except BlockingIOError:
             loop = asyncio.get_running_loop()
-            await _ready(loop.add_reader, connection, loop.remove_reader)
+            await wait_ready(loop.add_reader, connection, loop.remove_reader)
         else:
             return message, descriptors
-
-
-async def _ready(watch: Callable[..., None], connection: socket.socket, forget: Callable[[socket.socket], bool]) -> None:
-    ready = asyncio.Event()
-    watch(connection, ready.set)
-    try:
-        await ready.wait()
-    finally:
-        forget(connection)

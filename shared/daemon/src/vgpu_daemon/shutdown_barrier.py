@@ -56,7 +56,7 @@ class Barrier:
         async with asyncio.TaskGroup() as clients:
             while True:
                 try:
-                    connection, _ = await asyncio.get_running_loop().sock_accept(listener)
+                    connection, _ = await sockets.accept(listener)
                 except OSError:  # out of file descriptors
                     await asyncio.sleep(_RETRY_S)
                 else:

@@ -5,11 +5,14 @@ A socket is made under a temporary name and renamed when it listens, so that a c
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import os
 import socket
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from vgpu_daemon.run import BadUsage, StartFailed
 
@@ -95,3 +98,26 @@ def remove_dead(path: Path) -> bool:
     with suppress(FileNotFoundError):
         path.unlink()
     return True
+
+
+async def accept(listener: socket.socket) -> tuple[socket.socket, Any]:  # Any: an address of the socket's family
+    """Works like asyncio's `sock_accept`, which drops a client that connects at the moment of its cancellation."""
+    loop = asyncio.get_running_loop()
+    while True:
+        try:
+            connection, address = listener.accept()
+        except BlockingIOError:
+            await wait_ready(loop.add_reader, listener, loop.remove_reader)
+        else:
+            connection.setblocking(False)
+            return connection, address
+
+
+async def wait_ready(watch: Callable[..., None], watched: socket.socket, forget: Callable[[socket.socket], bool]) -> None:
+    """Waits until the socket is readable or writable. `watch` and `forget` are the event loop's methods for that."""
+    ready = asyncio.Event()
+    watch(watched, ready.set)
+    try:
+        await ready.wait()
+    finally:
+        forget(watched)

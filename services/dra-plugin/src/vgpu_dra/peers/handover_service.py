@@ -55,7 +55,7 @@ class HandoverService:
                 latest: deque[asyncio.Task[None]] = deque()
                 while True:
                     try:
-                        connection, _ = await loop.sock_accept(listener)
+                        connection, _ = await sockets.accept(listener)
                     except OSError as exc:
                         _log.warning("cannot accept connections", socket=str(path), error=exc.strerror)
                         await asyncio.sleep(_WAIT_S)

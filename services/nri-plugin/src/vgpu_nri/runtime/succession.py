@@ -145,7 +145,7 @@ class HandoverServer:
 
     async def _accept(self, listener: socket.socket) -> None:
         while True:
-            successor, _ = await asyncio.get_running_loop().sock_accept(listener)
+            successor, _ = await sockets.accept(listener)
             for exited in [standby for standby in self._waiting if _is_peer_closed(standby)]:
                 self._forget(exited)
             self._waiting.add(successor)

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from weakref import WeakValueDictionary
 
+from vgpu_daemon import sockets
 from vgpu_daemon.grpc.limits.connections import ConcurrencyLimit, ConnectionLimiter
 
 _HANDSHAKE_S = 5.0
@@ -33,13 +34,12 @@ class FairAcceptor:
 
     async def admit(self, listener: socket.socket, context: ssl.SSLContext, make: Callable[[], asyncio.Protocol]) -> None:
         """Accepts connections until cancelled, each with a protocol of its own."""
-        loop = asyncio.get_running_loop()
         listener.setblocking(False)
         async with asyncio.TaskGroup() as group:
             group.create_task(self.give_turns(), name="turns")
             while True:
                 try:
-                    connection, (address, *_) = await loop.sock_accept(listener)
+                    connection, (address, *_) = await sockets.accept(listener)
                 except OSError:
                     await asyncio.sleep(_RETRY_S)
                     continue
