@@ -19,7 +19,7 @@ from vgpu_state import driver
 from vgpu_testkit.cluster.users import denial
 from vgpu_testkit.kubectl.scheduling import claim_for, request, share
 from vgpu_testkit.logs.watched import assert_clean_logs
-from vgpu_testkit.preemption.rig import DRA, PLAIN, TIMEOUT_S, Site, running_rig, wait_for
+from vgpu_testkit.preemption.rig import DRA, PLAIN, TIMEOUT_S, Site, programs, running_rig, wait_for
 from vgpu_testkit.preemption.scenarios import run_scenarios
 
 SEEDS = range(int(os.environ.get("VGPU_PREEMPTION_SEEDS") or 6))
@@ -92,8 +92,10 @@ def test_both_sides_are_told_and_the_victim_is_counted(rig, new_site):
 
 def test_burst_of_pods_shares_a_hold(new_site):
     site = new_site("a", gpus=3)
+    # With DRAPreemption, kube-scheduler preempts whole GPUs first. It holds no node, so it also preempts their replacements.
+    held = MOST if programs().feature_gates.get("DRAPreemption") else WHOLE
     for number in range(3):
-        site.run(f"old{number}", WHOLE, priority=number, grace_s=2 - number % 2)
+        site.run(f"old{number}", held, priority=number, grace_s=2 - number % 2)
 
     for number in range(4):
         site.submit(f"new{number}", HALF)
