@@ -134,7 +134,7 @@ class MpsPod:
     async def start(self) -> None:
         async def serves() -> bool:
             assert self._process is not None
-            assert self._process.poll() is None, self._log.read_text()
+            assert self._process.poll() is None, f"exit status {self._process.returncode}: {self._log.read_text()}"
             return '"event": "serving"' in self._log.read_text()
 
         self._spawn()

@@ -25,9 +25,11 @@ def driver_root(mps):
 @pytest.fixture
 async def pod(mps):
     pod = MpsPod(mps.node, mps.root / "m")
-    await pod.start()
-    yield pod
-    pod.power_off()
+    try:
+        await pod.start()
+        yield pod
+    finally:
+        pod.power_off()
 
 
 @pytest.mark.privileged
