@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable
+import subprocess
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from vgpu_simulator.pods import ContainerSpec, Mount, Pod, PodSpec
+from vgpu_simulator.runtime.proc import ProcTree
 from vgpu_simulator.runtime.runtime import StandInRuntime
 
 Until = Callable[[Callable[[], bool]], Awaitable[None]]
@@ -127,3 +130,28 @@ async def test_mount_table_shows_the_sources_on_top(either: StandInRuntime, fold
     status = (folder / "source").stat()
     assert line.split(" ")[2] == f"{os.major(status.st_dev)}:{os.minor(status.st_dev)}"
     assert line.split(" ")[3].endswith("/source")
+
+
+@contextmanager
+def _in_a_new_mount_namespace() -> Iterator[int]:
+    command = ["unshare", "--map-root-user", "--mount", "sh", "-c", "echo; exec cat"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        yield process.pid
+
+
+@pytest.mark.privileged
+def test_later_mount_namespace_does_not_join_a_container_that_has_exited(tmp_path: Path) -> None:
+    """The kernel reuses a namespace's number within milliseconds, and the runtime kills each member."""
+    cgroup, seen = ProcTree(tmp_path).add_cgroup("/container"), []
+    with _in_a_new_mount_namespace() as pid:
+        cgroup.add(pid)
+        assert cgroup.pids == (pid,)
+
+    for _ in range(100):
+        with _in_a_new_mount_namespace():
+            cgroup.look()
+            seen += cgroup.pids
+    cgroup.remove()
+
+    assert seen == []

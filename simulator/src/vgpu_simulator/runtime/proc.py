@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -43,6 +44,10 @@ class Kinship:
         self._of = {pid: self._of.get(pid) or _marks_of(pid) for pid in alive}
         return [int(pid) for pid, found in self._of.items() if found & marks]
 
+    def forget(self, mark: str) -> None:
+        """Reads the processes with this mark again, because it may have belonged to an earlier namespace or session."""
+        self._of = {pid: found for pid, found in self._of.items() if mark not in found}
+
 
 class CgroupView:
     """The processes of one container. Each process that one of them starts joins, and stays when its parent ends.
@@ -58,6 +63,7 @@ class CgroupView:
         self._mountinfo = mountinfo
         self._marks: frozenset[str] = frozenset()
         self._members: dict[int, _Member] = {}
+        self._namespaces = ExitStack()
         self._write()
 
     @property
@@ -68,7 +74,13 @@ class CgroupView:
     def add(self, pid: int) -> None:
         """Adds a process, before it runs a program."""
         self._join([pid])
-        self._marks |= {f"session {pid}"} if self._mountinfo is not None else {_namespace_of(str(pid))}
+        mark = f"session {pid}" if self._mountinfo is not None else _namespace_of(str(pid))
+        if mark not in self._marks:
+            self._marks |= {mark}
+            self._tree.kinship.forget(mark)
+            # After the container's exit, the kernel would give the namespace's number to another, whose processes we would kill.
+            with suppress(OSError):
+                self._namespaces.callback(os.close, os.open(f"/proc/{pid}/ns/mnt", os.O_RDONLY))
         self._write()
 
     def look(self) -> None:
@@ -86,7 +98,8 @@ class CgroupView:
         """Removes the cgroup and all its processes from the folders."""
         for pid in self._members:
             self._tree.remove_process(pid)
-        self._members = {}
+        self._members, self._marks = {}, frozenset()
+        self._namespaces.close()
         self._tree.remove_cgroup(self._path)
 
     def _join(self, pids: Iterable[int]) -> None:
