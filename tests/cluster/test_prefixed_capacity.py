@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 import pytest
 
-from vgpu_simulator.cluster.api import ApiError
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.users import denial
+from vgpu_testkit.cluster.vgpu.account import allowed_prefix
 from vgpu_testkit.cluster.vgpu.pods import TEMPLATES, Box, claim_spec, pod, request
 from vgpu_testkit.containerd.vgpu_node import Slice
-
-_POLICY = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies/vgpu-manager-requests"
 
 
 @pytest.fixture(scope="module")
@@ -20,29 +17,13 @@ def vgpu(processes):
     return processes
 
 
-@pytest.fixture
-def allowed_prefix(vgpu):
-    api = vgpu.cluster.api
-    variables = api.get(_POLICY)["spec"]["variables"]
-    allowing = [variable | {"expression": "true"} if variable["name"] == "allowsPrefix" else variable for variable in variables]
-    api.patch(_POLICY, {"spec": {"variables": allowing}})
-    yield
-    api.patch(_POLICY, {"spec": {"variables": variables}})
-
-
-@pytest.mark.usefixtures("allowed_prefix")
 def test_share_with_prefixed_capacities_gets_its_limits(namespace):
     share = request("gpu", memory="8Gi", cores="30")
     share["exactly"]["capacity"]["requests"] = {"manager.nvidia.com/memory": "8Gi", "manager.nvidia.com/cores": "30"}
+    api, template = namespace.vgpu.cluster.api, {"metadata": {"name": "trial"}, "spec": {"spec": claim_spec(share)}}
 
-    def is_admitted():
-        template = {"metadata": {"name": "trial"}, "spec": {"spec": claim_spec(share)}}
-        with suppress(ApiError):
-            return namespace.vgpu.cluster.api.create(f"{TEMPLATES}?dryRun=All", template)
-        return False
+    with allowed_prefix(api):
+        wait_until(lambda: not denial(api, "POST", TEMPLATES, template), "the policy allows the prefix")
+        name = namespace.run(pod(namespace.template(claim_spec(share)), Box()))
 
-    wait_until(is_admitted, "the policy allows the prefix")
-
-    name = namespace.run(pod(namespace.template(claim_spec(share)), Box()))
-
-    assert list(namespace.slices(name).values()) == [Slice(memory_bytes=8 * GIB, cores_percent=30)]
+        assert list(namespace.slices(name).values()) == [Slice(memory_bytes=8 * GIB, cores_percent=30)]

@@ -11,7 +11,7 @@ from vgpu_kube.requests.spreading import with_levels
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
-from vgpu_testkit.cluster.vgpu.account import RESOURCES
+from vgpu_testkit.cluster.vgpu.account import RESOURCES, allowed_prefix
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, TEMPLATES, Box, Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd.vgpu_node import Slice
@@ -20,7 +20,6 @@ _LABEL = "resource.kubernetes.io/admin-access"
 _DEFAULT = "/api/v1/namespaces/default"
 _SLEEP = "exec sleep 100000"
 _CLASSES = f"{RESOURCES}/deviceclasses"
-_POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
 _SMALL = {"memory": "8192"}
 _COMPUTE = "it is the percentage of the compute of a GPU, a whole number from 1 to 100"
 # By memory and cores: what the API server answers.
@@ -84,22 +83,16 @@ def test_obviously_mistaken_request_is_rejected_when_it_is_applied(namespace: Na
 
 
 def test_prefixed_capacity_is_rejected_unless_the_policy_allows_it(namespace: Namespace) -> None:
-    api, policy = namespace.vgpu.cluster.api, f"{_POLICIES}/vgpu-manager-requests"
-    variables = api.get(policy)["spec"]["variables"]
-    allowing = [variable | {"expression": "true"} if variable["name"] == "allowsPrefix" else variable for variable in variables]
     long, rejection = "manager.nvidia.com/memory", "write the capacity memory once, and without the prefix manager.nvidia.com/"
     assert _rejection(namespace, _share(**{long: "8Gi"})) == rejection
 
-    api.patch(policy, {"spec": {"variables": allowing}})
-    try:
+    with allowed_prefix(namespace.vgpu.cluster.api):
         wait_until(lambda: _is_admitted(namespace, _share(**{long: "8Gi"})), "the policy is in force")
 
         assert _rejection(namespace, _share("gpu-manager", **{long: "8Gi"})) is None
         assert _rejection(namespace, _share(memory="8Gi", **{long: "8Gi"})) == rejection
         assert _rejection(namespace, _share(**{long: "8"})) == _MISTAKES["8", "30"]
         assert _rejection(namespace, _share(**{"manager.nvidia.com/cores": "300"})) == _MISTAKES["8Gi", "300"]
-    finally:
-        api.patch(policy, {"spec": {"variables": variables}})
 
 
 def test_request_that_the_scheduler_has_rounded_up_is_rejected_on_the_node(namespace: Namespace, own_class: str) -> None:

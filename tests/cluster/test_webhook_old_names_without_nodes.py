@@ -16,6 +16,7 @@ from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
+from vgpu_testkit.cluster.users import denial
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, TEMPLATES, claim_spec, delete_pods_and_templates, request
@@ -36,15 +37,10 @@ def _template(cluster: Cluster, name: str, *, day: str) -> None:
 
 def _create_before_the_policy(cluster: Cluster, pod: Object) -> None:
     """Creates a pod with the short form without the policy that would reject it. `webhook` installs the policy again."""
-
-    def is_created() -> bool:
-        with suppress(ApiError):
-            return bool(cluster.api.create(PODS, pod))
-        return False
-
     with suppress(ApiError):  # an earlier test may have installed it
         cluster.api.delete("/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/vgpu-manager-short-form")
-    wait_until(is_created, "the API server admits the short form")
+    wait_until(lambda: not denial(cluster.api, "POST", PODS, pod), "the API server admits the short form")
+    cluster.api.create(PODS, pod)
 
 
 @pytest.fixture(autouse=True)

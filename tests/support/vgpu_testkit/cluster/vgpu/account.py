@@ -10,7 +10,7 @@ from pathlib import Path
 
 import yaml
 
-from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.api import Api, ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.pods import script_pod
 
@@ -89,3 +89,16 @@ def _create(cluster: Cluster, document: Object) -> None:
     except ApiError as error:
         if error.status != HTTPStatus.CONFLICT:
             raise
+
+
+@contextmanager
+def allowed_prefix(api: Api) -> Iterator[None]:
+    """Allows capacity names with the driver's prefix in the block. The API server applies that with a delay."""
+    policy = f"{_COLLECTIONS['ValidatingAdmissionPolicy']}/vgpu-manager-requests"
+    variables = api.get(policy)["spec"]["variables"]
+    allowing = [variable | {"expression": "true"} if variable["name"] == "allowsPrefix" else variable for variable in variables]
+    api.patch(policy, {"spec": {"variables": allowing}})
+    try:
+        yield
+    finally:
+        api.patch(policy, {"spec": {"variables": variables}})
