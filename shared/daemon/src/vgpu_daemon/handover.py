@@ -10,11 +10,10 @@ no name, and means that all current sockets have been sent.
 
 from __future__ import annotations
 
-import asyncio
 import socket
 from dataclasses import dataclass
 
-from vgpu_daemon.sockets import wait_ready
+from vgpu_daemon.sockets import call_when_ready
 
 KIND = socket.SOCK_SEQPACKET
 _MAX_BYTES = 512
@@ -64,14 +63,7 @@ async def send_complete(connection: socket.socket) -> None:
 
 async def send(connection: socket.socket, message: bytes, *descriptors: int) -> None:
     """Sends a message of any kind, which `receive_any` returns. Raises as `send_opened` does."""
-    while True:
-        try:
-            socket.send_fds(connection, [message], descriptors)
-        except BlockingIOError:
-            loop = asyncio.get_running_loop()
-            await wait_ready(loop.add_writer, connection, loop.remove_writer)
-        else:
-            return
+    await call_when_ready(lambda: socket.send_fds(connection, [message], descriptors), connection, writes=True)
 
 
 async def receive(connection: socket.socket) -> Message | None:
@@ -101,11 +93,5 @@ async def receive_any(connection: socket.socket, *, max_bytes: int) -> tuple[byt
     Raises:
         OSError: the connection broke.
     """
-    while True:
-        try:
-            message, descriptors, _, _ = socket.recv_fds(connection, max_bytes, 1)
-        except BlockingIOError:
-            loop = asyncio.get_running_loop()
-            await wait_ready(loop.add_reader, connection, loop.remove_reader)
-        else:
-            return message, descriptors
+    message, descriptors, _, _ = await call_when_ready(lambda: socket.recv_fds(connection, max_bytes, 1), connection)
+    return message, descriptors

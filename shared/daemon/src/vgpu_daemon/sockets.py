@@ -12,12 +12,13 @@ import socket
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from vgpu_daemon.run import BadUsage, StartFailed
 
 MAX_PATH_BYTES = 107  # the kernel's field sun_path has 108, and the last is NUL
 OUR_GROUP = 0o660  # for a socket that registry connects to: it runs in our group, but as a user of its own
+_Result = TypeVar("_Result")
 
 
 def check_path(path: Path, *, option: str) -> None:
@@ -102,22 +103,21 @@ def remove_dead(path: Path) -> bool:
 
 async def accept(listener: socket.socket) -> tuple[socket.socket, Any]:  # Any: an address of the socket's family
     """Works like asyncio's `sock_accept`, which drops a client that connects at the moment of its cancellation."""
+    connection, address = await call_when_ready(listener.accept, listener)
+    connection.setblocking(False)
+    return connection, address
+
+
+async def call_when_ready(call: Callable[[], _Result], watched: socket.socket, *, writes: bool = False) -> _Result:
+    """Retries a call on a non-blocking socket until it does not block. A cancellation never loses the call's result."""
     loop = asyncio.get_running_loop()
+    watch, forget = (loop.add_writer, loop.remove_writer) if writes else (loop.add_reader, loop.remove_reader)
     while True:
+        with suppress(BlockingIOError):
+            return call()
+        ready = asyncio.Event()
+        watch(watched, ready.set)
         try:
-            connection, address = listener.accept()
-        except BlockingIOError:
-            await wait_ready(loop.add_reader, listener, loop.remove_reader)
-        else:
-            connection.setblocking(False)
-            return connection, address
-
-
-async def wait_ready(watch: Callable[..., None], watched: socket.socket, forget: Callable[[socket.socket], bool]) -> None:
-    """Waits until the socket is readable or writable. `watch` and `forget` are the event loop's methods for that."""
-    ready = asyncio.Event()
-    watch(watched, ready.set)
-    try:
-        await ready.wait()
-    finally:
-        forget(watched)
+            await ready.wait()
+        finally:
+            forget(watched)
