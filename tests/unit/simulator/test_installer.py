@@ -102,6 +102,17 @@ def test_restart_replaces_no_file_that_a_container_has(tmp_path: Path, native: P
     assert {path: path.stat().st_ino for path in before} == before
 
 
+def test_other_gpus_do_not_delete_the_nvidia_smi_that_a_container_is_mounting(tmp_path: Path, native: Path) -> None:
+    install(tmp_path, native)
+    smi = tmp_path / "usr/bin/nvidia-smi"
+
+    with smi.open("rb") as mounted:
+        install(tmp_path, native, GPU_COUNT="3")
+
+        assert os.fstat(mounted.fileno()).st_nlink == 1
+    assert len(json.loads(smi.read_bytes().rpartition(b"\0")[2])["gpus"]) == 3
+
+
 def create_7g(root: Path) -> None:
     subprocess.run([sys.executable, "-c", _CREATE_7G], env={"LD_LIBRARY_PATH": f"{root}/usr/lib64", **PRIVILEGED}, check=True)
 

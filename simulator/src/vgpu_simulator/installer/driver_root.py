@@ -9,6 +9,7 @@ from pathlib import Path
 from vgpu_simulator.installer.gpus import InstallFailed, State
 from vgpu_simulator.node import mig
 from vgpu_simulator.node.folders import locked
+from vgpu_simulator.node.smi import replace_smi
 
 # Not NVIDIA's 195: nodes of kind share their host's kernel, where that number may open a real GPU.
 _MAJOR = mig.UVM_MAJOR + 1
@@ -47,8 +48,7 @@ def ensure_driver(root: Path, state: State, *, native: Path) -> None:
     libraries.mkdir(parents=True, exist_ok=True)
     with locked(libraries):
         _ensure_state(root, state)
-        # Containers read the state from the end of this program, the only file that they get beside the libraries.
-        _ensure_file(root / "usr/bin/nvidia-smi", (native / "nvidia-smi").read_bytes() + b"\0" + (root / _STATE).read_bytes())
+        _ensure_smi(root, native)
     _ensure_device_nodes(root, state)
     # The mock updates these when it creates a MIG instance. See native/nvml/store.h.
     _ensure_link(libraries / "mock/proc", "../../../proc/driver")
@@ -88,6 +88,15 @@ def _ensure_state(root: Path, state: State) -> None:
     for gpu in state["gpus"]:
         mig.make_capabilities(root / "proc", root / "dev", minor=gpu["minor"], devices=gpu.get("mig_devices", ()))
     _ensure_file(installed, wanted)
+
+
+def _ensure_smi(root: Path, native: Path) -> None:
+    """Writes nvidia-smi with the state at its end. It is the only file that containers get beside the libraries."""
+    smi, content = root / "usr/bin/nvidia-smi", (native / "nvidia-smi").read_bytes() + b"\0" + (root / _STATE).read_bytes()
+    if not smi.exists():
+        _ensure_file(smi, content)
+    elif smi.read_bytes() != content:
+        replace_smi(smi, content)
 
 
 def _ensure_device_nodes(root: Path, state: State) -> None:
