@@ -79,8 +79,9 @@ class CgroupView:
             self._marks |= {mark}
             self._tree.kinship.forget(mark)
             # After the container's exit, the kernel would give the namespace's number to another, whose processes we would kill.
-            with suppress(OSError):
-                self._namespaces.callback(os.close, os.open(f"/proc/{pid}/ns/mnt", os.O_RDONLY))
+            if self._mountinfo is None:
+                with suppress(OSError):
+                    self._namespaces.callback(os.close, os.open(f"/proc/{pid}/ns/mnt", os.O_RDONLY))
         self._write()
 
     def look(self) -> None:
