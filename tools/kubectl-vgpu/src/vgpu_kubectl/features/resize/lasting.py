@@ -64,15 +64,16 @@ def read_budget(api: Api, namespace: str, *, replaced: Document | None = None) -
         for budget in parse_budgets([api.get(f"/api/v1/namespaces/{namespace}")]):
             claims = list(filter(is_allocated, api.list_all("resourceclaims", namespace=namespace)))
             targets = [target.pod.name if (target := target_of_claim(claim)) else "" for claim in claims]
-            omitted = _replica_names(api, replaced) if replaced and any(targets) else ()
+            omitted = _replica_names(api, replaced, set(targets)) if replaced and any(targets) else ()
             charged = (claim for claim, name in zip(claims, targets, strict=True) if name not in omitted)
             return sum_charges([budget], charged, (), DEFAULT_CLASSES, ())[0]
     return None
 
 
-def _replica_names(api: Api, pod: Document) -> set[str]:
-    """Returns the names of `pod` and of the other pods with its topmost controller."""
-    pods = [pod, *api.in_full().list_all("pods", namespace=pod["metadata"]["namespace"])]
+def _replica_names(api: Api, pod: Document, candidates: set[str]) -> set[str]:
+    """Returns the name of `pod`, and those of the candidates that have its topmost controller."""
+    listed = api.in_full().list_all("pods", namespace=pod["metadata"]["namespace"])
+    pods = [pod, *(other for other in listed if other["metadata"]["name"] in candidates)]
     names = [other["metadata"]["name"] for other in pods]
     workloads = [str(controller or name) for controller, name in zip(find_controllers(api, pods), names, strict=True)]
     return {name for name, workload in zip(names, workloads, strict=True) if workload == workloads[0]}
