@@ -50,7 +50,7 @@ def _host(path: str) -> Object:
     return _pod(volumes=({"name": "v", "hostPath": {"path": path}},))
 
 
-_REFUSED: dict[str, tuple[Object, str]] = {
+_REJECTED: dict[str, tuple[Object, str]] = {
     "the limits": (
         _mounting("/etc/vgpu-manager/config/vgpu.config", subPath="vgpu.config"),
         "a container mounts something at /etc/vgpu-manager/config/vgpu.config/, which could hide or replace the limits of its "
@@ -139,9 +139,9 @@ def _answer(cluster: Cluster, pod: Object, *, namespace: str = "default") -> str
     return None
 
 
-@pytest.mark.parametrize("case", _REFUSED)
+@pytest.mark.parametrize("case", _REJECTED)
 def test_pod_that_could_replace_its_limits_is_rejected(guarded: Cluster, case: str) -> None:
-    pod, words = _REFUSED[case]
+    pod, words = _REJECTED[case]
 
     answer = _answer(guarded, pod)
 

@@ -146,7 +146,9 @@ def test_stand_in_rejects_the_same_pods_as_a_real_api_server(cluster: Cluster) -
     stored = {"namespace": "default", "uid": "0b9c2a3e-54f1-4c86-9b57-2f1d2b8f4c11"}
 
     real = [name for name, document in cases.items() if _is_rejected(cluster, document)]
-    stand_in = [name for name, case in cases.items() if pod_rules.refusals({**case, "metadata": {**case["metadata"], **stored}})]
+    stand_in = [
+        name for name, case in cases.items() if pod_rules.rejections({**case, "metadata": {**case["metadata"], **stored}})
+    ]
 
     assert real == list(_ILLEGAL)
     assert stand_in == list(_ILLEGAL)

@@ -122,8 +122,8 @@ def _rejection(namespace: Namespace, asked: Object) -> str | None:
         try:
             namespace.vgpu.cluster.api.create(f"{collection}?dryRun=All", {"metadata": {"name": "any"}, "spec": spec})
             said.add(None)
-        except ApiError as refusal:
-            said.add(str(refusal).partition("with binding 'vgpu-manager-requests' denied request: ")[2])
+        except ApiError as error:
+            said.add(str(error).partition("with binding 'vgpu-manager-requests' denied request: ")[2])
     (words,) = said
     return words
 

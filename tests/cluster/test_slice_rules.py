@@ -118,7 +118,7 @@ def test_the_stand_in_rejects_what_a_real_api_server_rejects(cluster: Cluster) -
     cases = _LEGAL | _ILLEGAL
 
     real = [name for name, document in cases.items() if _is_rejected(cluster, document)]
-    stand_in = [name for name, document in cases.items() if slice_rules.refusals(document, release=release)]
+    stand_in = [name for name, document in cases.items() if slice_rules.rejections(document, release=release)]
 
     assert real == list(_ILLEGAL)
     assert stand_in == list(_ILLEGAL)

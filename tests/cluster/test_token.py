@@ -85,7 +85,7 @@ class Token:
 
         return asyncio.run(run())
 
-    def refusal(self, method: str, path: str, body: Object | None = None) -> str:
+    def rejection(self, method: str, path: str, body: Object | None = None) -> str:
         """Returns why the API server rejects the request, or "" if it accepts it."""
         try:
             self.ask(method, path, body)
@@ -102,8 +102,8 @@ def token(running_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) ->
     folder = tmp_path_factory.mktemp("token")
     found = Token(account.kubeconfig(running_cluster, folder, account.token_of_pod(running_cluster)))
     # An API server applies a new policy after a moment.
-    wait_until(lambda: found.refusal("POST", f"{SLICES}?dryRun=All", _slice(node="node-b")), "the policy for slices applies")
-    wait_until(lambda: found.refusal("POST", f"{_EVENTS}?dryRun=All", _event(component="a")), "the policy for Events applies")
+    wait_until(lambda: found.rejection("POST", f"{SLICES}?dryRun=All", _slice(node="node-b")), "the policy for slices applies")
+    wait_until(lambda: found.rejection("POST", f"{_EVENTS}?dryRun=All", _event(component="a")), "the policy for Events applies")
     return found
 
 
@@ -164,7 +164,7 @@ def unbounded(running_cluster: Cluster, token: Token) -> Iterator[Token]:
     ]
     for path, document in made:
         api.create(path, document)
-    wait_until(lambda: "forbidden: User" not in token.refusal("DELETE", f"{SLICES}/of-node-b?dryRun=All"), "RBAC allows all")
+    wait_until(lambda: "forbidden: User" not in token.rejection("DELETE", f"{SLICES}/of-node-b?dryRun=All"), "RBAC allows all")
     yield token
     for path, document in made:
         api.delete(f"{path}/{document['metadata']['name']}")
@@ -182,7 +182,7 @@ _NEW_EVENT = {
     "type": "Normal",
     "note": "a test",
 }
-_REFUSED: dict[str, tuple[str, str, Object | None, str]] = {
+_REJECTED: dict[str, tuple[str, str, Object | None, str]] = {
     "a slice of another node": ("POST", SLICES, _slice(node="node-b"), _SLICE),
     "a slice of another driver": ("POST", SLICES, _slice(driver="gpu.example.com"), _SLICE),
     "a slice in the pool of another node": ("POST", SLICES, _slice(pool="node-b"), _POOL),
@@ -212,11 +212,11 @@ _REFUSED: dict[str, tuple[str, str, Object | None, str]] = {
 }
 
 
-@pytest.mark.parametrize(("method", "path", "body", "reason"), _REFUSED.values(), ids=_REFUSED)
+@pytest.mark.parametrize(("method", "path", "body", "reason"), _REJECTED.values(), ids=_REJECTED)
 def test_write_outside_dra_plugins_scope_is_denied_whatever_rbac_allows(
     unbounded: Token, method: str, path: str, body: Object | None, reason: str
 ) -> None:
-    assert unbounded.refusal(method, path, body).endswith(f" denied request: {reason}")
+    assert unbounded.rejection(method, path, body).endswith(f" denied request: {reason}")
 
 
 def test_slice_of_the_own_node_cannot_be_moved_to_another(cluster: Cluster, unbounded: Token) -> None:
@@ -224,8 +224,8 @@ def test_slice_of_the_own_node_cannot_be_moved_to_another(cluster: Cluster, unbo
     stored["spec"]["nodeName"] = "node-b"
 
     # Kubernetes sees to this itself, before it asks the policy.
-    refusal = unbounded.refusal("PUT", f"{SLICES}/mine", stored)
-    assert refusal.endswith('spec.nodeName: Invalid value: "node-b": field is immutable')
+    rejection = unbounded.rejection("PUT", f"{SLICES}/mine", stored)
+    assert rejection.endswith('spec.nodeName: Invalid value: "node-b": field is immutable')
 
     cluster.api.delete(f"{SLICES}/mine")
 
@@ -235,9 +235,9 @@ def test_slice_of_the_own_node_cannot_be_moved_to_another(cluster: Cluster, unbo
 def test_token_of_no_pod_writes_nothing(cluster: Cluster, tmp_path: Path, path: str, body: Object) -> None:
     free = Token(account.kubeconfig(cluster, tmp_path, account.token(cluster)))
 
-    refusal = free.refusal("POST", path, body)
+    rejection = free.rejection("POST", path, body)
 
-    assert refusal.endswith(": the token names no node; dra-plugin needs the token of a pod that runs on a node")
+    assert rejection.endswith(": the token names no node; dra-plugin needs the token of a pod that runs on a node")
 
 
 @pytest.mark.usefixtures("token")

@@ -80,7 +80,7 @@ def _check_faults(said: list[str], *expected: tuple[str, ...]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("accepted", "refused", "facts"),
+    ("accepted", "rejected", "facts"),
     [
         pytest.param(
             _request(memory="79Gi"),
@@ -151,11 +151,11 @@ def _check_faults(said: list[str], *expected: tuple[str, ...]) -> None:
     ],
 )
 def test_request_that_no_gpu_can_satisfy_is_rejected(
-    cluster: Cluster, accepted: Object, refused: Object, facts: tuple[str, ...]
+    cluster: Cluster, accepted: Object, rejected: Object, facts: tuple[str, ...]
 ) -> None:
     assert _said(cluster, claim_spec(accepted)) == []
-    _check_faults(_said(cluster, claim_spec(refused)), ("request gpu", *facts))
-    _check_faults(_said_of_template(cluster, claim_spec(refused)), ("request gpu", *facts))
+    _check_faults(_said(cluster, claim_spec(rejected)), ("request gpu", *facts))
+    _check_faults(_said_of_template(cluster, claim_spec(rejected)), ("request gpu", *facts))
 
 
 def test_all_faults_of_a_configuration_are_told_at_once_with_their_paths(cluster: Cluster) -> None:

@@ -80,16 +80,16 @@ def _create_with_limits(cluster: Cluster, limits: Object) -> None:
 @contextmanager
 def _steady_creations(cluster: Cluster) -> Iterator[None]:
     """In the block, claims and pods are created one after the other. Each of them must be there at the end."""
-    is_over, made, refused = threading.Event(), list[str](), list[str]()
+    is_over, made, rejected = threading.Event(), list[str](), list[str]()
 
     def create() -> None:
         while not is_over.wait(_PAUSE_S):
-            name = f"p-{len(made) + len(refused)}"
+            name = f"p-{len(made) + len(rejected)}"
             try:
                 _create(cluster, "shop", name)
                 made.append(name)
             except ApiError as error:
-                refused.append(str(error))
+                rejected.append(str(error))
 
     thread = threading.Thread(target=create)
     thread.start()
@@ -104,7 +104,7 @@ def _steady_creations(cluster: Cluster) -> Iterator[None]:
     stored = {pod["metadata"]["name"] for pod in cluster.api.get("/api/v1/namespaces/shop/pods")["items"]}
     cluster.api.delete("/api/v1/namespaces/shop/pods")
     cluster.api.delete("/apis/resource.k8s.io/v1/namespaces/shop/resourceclaims")
-    assert refused == []
+    assert rejected == []
     assert stored == {*made}
 
 

@@ -97,7 +97,7 @@ def _check_denied(cluster: Cluster, pod: Object, *facts: str) -> None:
     assert [fact for fact in facts if fact not in answer] == [], answer
 
 
-_REFUSED = {
+_REJECTED = {
     "P3": (
         _pod(_box("x", "two/a"), _box("y", "two/a")),
         ("template two", "containers x and y", "share request a"),
@@ -166,7 +166,7 @@ _ACCEPTED = {
 
 
 def test_pods_that_no_node_could_run_are_rejected(cluster: Cluster) -> None:
-    for pod, facts in _REFUSED.values():
+    for pod, facts in _REJECTED.values():
         _check_denied(cluster, pod, "pod default/train", *facts)
 
 
@@ -178,8 +178,8 @@ def test_a_trusted_namespace_may_have_shares_in_every_container(cluster: Cluster
     rows = ("all privileges", "the privilege to mount", "a sandbox")
     cluster.api.patch(_NAMESPACE, {"metadata": {"labels": {"manager.nvidia.com/trusted": "true"}}})
     try:
-        wait_until(lambda: not any(_answer(cluster, _REFUSED[name][0]) for name in rows), "the webhook knows the label")
-        assert _answer(cluster, _REFUSED["a volume over the limits"][0]) != ""
+        wait_until(lambda: not any(_answer(cluster, _REJECTED[name][0]) for name in rows), "the webhook knows the label")
+        assert _answer(cluster, _REJECTED["a volume over the limits"][0]) != ""
     finally:
         cluster.api.patch(_NAMESPACE, {"metadata": {"labels": {"manager.nvidia.com/trusted": None}}})
 

@@ -12,7 +12,7 @@ from grpclib.const import Status
 
 from vgpu_simulator.node.manifests import Manifest, Share
 from vgpu_simulator.pods import ContainerSpec, Device, Mount
-from vgpu_testkit.containerd.refusals import assert_correct_container_works, refused, start_refused
+from vgpu_testkit.containerd.rejections import assert_correct_container_works, rejected, start_rejected
 from vgpu_testkit.containerd.vgpu_node import VgpuNode, until
 
 
@@ -21,7 +21,7 @@ async def test_another_gpus_node_is_found_under_any_name(node: VgpuNode, claim: 
     pod = await node.run_pod()
     devices = (Device("/dev/harmless", str(tmp_path / "harmless")),)
 
-    reason = await refused(node, pod, node.spec(claim, devices=devices), status=Status.FAILED_PRECONDITION)
+    reason = await rejected(node, pod, node.spec(claim, devices=devices), status=Status.FAILED_PRECONDITION)
 
     assert "also sees /dev/nvidia3" in reason
     await assert_correct_container_works(node, claim, pod)
@@ -30,7 +30,7 @@ async def test_another_gpus_node_is_found_under_any_name(node: VgpuNode, claim: 
 async def test_privileged_container_is_rejected(node: VgpuNode, claim: Manifest) -> None:
     pod = await node.run_pod(privileged=True)
 
-    reason = await refused(node, pod, node.spec(claim, privileged=True), status=Status.FAILED_PRECONDITION)
+    reason = await rejected(node, pod, node.spec(claim, privileged=True), status=Status.FAILED_PRECONDITION)
 
     assert "container main of pod research/pod is privileged" in reason
     await assert_correct_container_works(node, claim, pod)
@@ -42,7 +42,7 @@ async def test_container_that_may_change_its_mounts_does_not_start(node: VgpuNod
     # Test machines often lack SYS_RESOURCE. CRI-O would request it anyway.
     spec = node.spec(claim, add_capabilities=(capability,), drop_capabilities=("SYS_RESOURCE",))
 
-    reason = await start_refused(node, pod, spec)
+    reason = await start_rejected(node, pod, spec)
 
     assert "research/pod has the capability SYS_ADMIN" in reason
     await assert_correct_container_works(node, claim, pod)
@@ -51,7 +51,7 @@ async def test_container_that_may_change_its_mounts_does_not_start(node: VgpuNod
 async def test_runtime_handler_that_is_not_listed_is_rejected(node: VgpuNode, claim: Manifest) -> None:
     pod = await node.run_pod(runtime_handler="sandboxed")
 
-    reason = await refused(node, pod, node.spec(claim), status=Status.FAILED_PRECONDITION)
+    reason = await rejected(node, pod, node.spec(claim), status=Status.FAILED_PRECONDITION)
 
     assert "runs under runtime handler 'sandboxed'" in reason
     assert "these handlers are allowed: the default one, nvidia*" in reason
@@ -61,7 +61,7 @@ async def test_runtime_handler_that_is_not_listed_is_rejected(node: VgpuNode, cl
 async def test_container_name_that_is_not_a_dns_label_is_rejected(node: VgpuNode, claim: Manifest) -> None:
     pod = await node.run_pod()
 
-    reason = await refused(node, pod, node.spec(claim, name="../../escape"), status=Status.INVALID_ARGUMENT)
+    reason = await rejected(node, pod, node.spec(claim, name="../../escape"), status=Status.INVALID_ARGUMENT)
 
     assert "container name is '../../escape'" in reason
     await assert_correct_container_works(node, claim, pod)
@@ -74,11 +74,11 @@ async def test_registration_for_another_pod_is_rejected(node: VgpuNode, claim: M
     await node.cri.run_container(victim, node.spec(victims_claim))
     before = node.recorded_pids(victims_claim, victim)
 
-    refused = await node.register(liar, pod_uid=victim.spec.uid)
+    rejected = await node.register(liar, pod_uid=victim.spec.uid)
 
-    assert refused.exit_code == 1
-    assert f"the request specifies pod {victim.spec.uid}, but process " in refused.stderr
-    assert f" is in pod {pod.spec.uid}" in refused.stderr
+    assert rejected.exit_code == 1
+    assert f"the request specifies pod {victim.spec.uid}, but process " in rejected.stderr
+    assert f" is in pod {pod.spec.uid}" in rejected.stderr
     assert node.recorded_pids(victims_claim, victim) == before
 
 

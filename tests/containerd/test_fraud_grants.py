@@ -6,7 +6,7 @@ from grpclib.const import Status
 
 from vgpu_simulator.node.manifests import Manifest
 from vgpu_simulator.pods import ContainerSpec
-from vgpu_testkit.containerd.refusals import HALF, assert_correct_container_works, refused, start_refused, with_gpu
+from vgpu_testkit.containerd.rejections import HALF, assert_correct_container_works, rejected, start_rejected, with_gpu
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
 
 
@@ -15,7 +15,7 @@ async def test_copied_grant_without_its_gpu_is_rejected(node: VgpuNode, claim: M
     holder = await node.cri.run_container(pod, node.spec(claim))
     stolen = await _grants_inside(node, holder)
 
-    reason = await refused(node, thief, ContainerSpec(env=stolen), status=Status.PERMISSION_DENIED)
+    reason = await rejected(node, thief, ContainerSpec(env=stolen), status=Status.PERMISSION_DENIED)
 
     assert "research/thief" in reason
     assert "/dev/nvidia5" in reason
@@ -29,7 +29,7 @@ async def test_copied_grant_used_after_its_holder_does_not_start_without_our_mou
     stolen = await _grants_inside(node, holder)
     await node.cri.stop(holder)
 
-    reason = await start_refused(node, thief, with_gpu(node, 5, env=stolen))
+    reason = await start_rejected(node, thief, with_gpu(node, 5, env=stolen))
 
     assert "research/thief: /etc/vgpu-manager is not" in reason
     again = await node.cri.run_container(pod, node.spec(claim, attempt=1))
@@ -41,7 +41,7 @@ async def test_forged_nonce_is_rejected(node: VgpuNode, claim: Manifest) -> None
     ((key, value),) = node.grant_env(claim, "gpu").items()
     forged = {key: value[:-32] + "0123456789abcdef" * 2}
 
-    reason = await refused(node, pod, with_gpu(node, 5, env=forged), status=Status.PERMISSION_DENIED)
+    reason = await rejected(node, pod, with_gpu(node, 5, env=forged), status=Status.PERMISSION_DENIED)
 
     assert f"of claim research/slice ({claim.uid}) was not issued by Prepare" in reason
     await assert_correct_container_works(node, claim, pod)
@@ -51,7 +51,7 @@ async def test_second_live_container_on_one_request_is_rejected_with_both_names(
     pod, second = await node.run_pod("first"), await node.run_pod("second")
     holder = await node.cri.run_container(pod, node.spec(claim, name="one"))
 
-    reason = await refused(node, second, node.spec(claim, name="two"), status=Status.FAILED_PRECONDITION)
+    reason = await rejected(node, second, node.spec(claim, name="two"), status=Status.FAILED_PRECONDITION)
 
     assert "two of pod research/second" in reason
     assert claim.uid in reason

@@ -17,7 +17,7 @@ from grpclib.const import Status
 from vgpu_simulator.containerd import image
 from vgpu_simulator.node.manifests import Manifest
 from vgpu_simulator.pods import Mount
-from vgpu_testkit.containerd.refusals import HALF, assert_correct_container_works, refused, start_refused
+from vgpu_testkit.containerd.rejections import HALF, assert_correct_container_works, rejected, start_rejected
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
 
 _CONFIG = "/etc/vgpu-manager/config"
@@ -28,7 +28,7 @@ async def test_user_mount_over_ours_is_rejected(node: VgpuNode, claim: Manifest,
     pod = await node.run_pod()
     spec = node.spec(claim, mounts=(Mount(f"{_CONFIG}/", tmp_path),))
 
-    reason = await refused(node, pod, spec, status=Status.FAILED_PRECONDITION)
+    reason = await rejected(node, pod, spec, status=Status.FAILED_PRECONDITION)
 
     assert f"has a mount at '{_CONFIG}/'" in reason
     await assert_correct_container_works(node, claim, pod)
@@ -50,7 +50,7 @@ async def test_read_only_volume_on_tmp_is_rejected(node: VgpuNode, claim: Manife
     pod = await node.run_pod()
     spec = node.spec(claim, mounts=(Mount("/tmp", tmp_path, readonly=True),))
 
-    reason = await refused(node, pod, spec, status=Status.FAILED_PRECONDITION)
+    reason = await rejected(node, pod, spec, status=Status.FAILED_PRECONDITION)
 
     assert "read-only volume at /tmp" in reason
     await assert_correct_container_works(node, claim, pod)
@@ -64,7 +64,7 @@ async def test_volume_that_reaches_private_node_files_through_a_symlink_is_rejec
     pod = await node.run_pod()
     spec = node.spec(claim, mounts=(Mount("/mnt", tmp_path / "link", readonly=True),))
 
-    reason = await refused(node, pod, spec, status=Status.FAILED_PRECONDITION)
+    reason = await rejected(node, pod, spec, status=Status.FAILED_PRECONDITION)
 
     assert "kubelet plugin files" in reason
     await assert_correct_container_works(node, claim, pod)
@@ -89,7 +89,7 @@ async def test_volume_that_reaches_the_nodes_own_files_by_another_path_does_not_
     spec = node.spec(claim, mounts=mounts, command=("/bin/sh", "-c", "touch /marker/ran; sleep 1000000"))
 
     with _bound(manager, bound) if way == "bind mount" else nullcontext():
-        reason = await start_refused(node, pod, spec)
+        reason = await start_rejected(node, pod, spec)
 
     assert "mounted at /mnt exposes" in reason
     assert list(marker.iterdir()) == []
@@ -108,7 +108,7 @@ async def test_volume_through_a_link_of_the_image_does_not_start(node: VgpuNode,
     mounts = (Mount("/a/b/c/d/e/link", volume), Mount("/marker", marker))
     spec = node.spec(claim, image=name, mounts=mounts, command=("/bin/sh", "-c", "touch /marker/ran; sleep 1000000"))
 
-    reason = await start_refused(node, pod, spec)
+    reason = await start_rejected(node, pod, spec)
 
     assert f"{_CONFIG} is not" in reason
     assert list(marker.iterdir()) == []
@@ -126,7 +126,7 @@ async def test_volume_with_a_forged_client_does_not_start(node: VgpuNode, claim:
     pod = await node.run_pod()
     spec = node.spec(claim, image=name, mounts=(Mount("/a/b/c/d/e/link", tmp_path / "volume"),))
 
-    assert "is not the expected vGPU mount" in await start_refused(node, pod, spec)
+    assert "is not the expected vGPU mount" in await start_rejected(node, pod, spec)
 
 
 async def test_image_that_has_a_link_in_our_place_does_not_start(node: VgpuNode, claim: Manifest, tmp_path: Path) -> None:
@@ -137,7 +137,7 @@ async def test_image_that_has_a_link_in_our_place_does_not_start(node: VgpuNode,
     node.containerd.import_image(tmp_path / "image.tar")
     pod = await node.run_pod()
 
-    reason = await start_refused(node, pod, node.spec(claim, image=name))
+    reason = await start_rejected(node, pod, node.spec(claim, image=name))
 
     assert "/etc/vgpu-manager is not" in reason
     await assert_correct_container_works(node, claim, pod)
@@ -165,7 +165,7 @@ async def test_link_left_in_a_shared_tmp_does_not_lead_our_scratch_elsewhere(
     (shared / ".sm_node").symlink_to("/etc")
     pod = await node.run_pod()
 
-    reason = await start_refused(node, pod, node.spec(claim, mounts=(Mount("/tmp", shared),)))
+    reason = await start_rejected(node, pod, node.spec(claim, mounts=(Mount("/tmp", shared),)))
 
     assert re.search(r"is not the expected vGPU mount|unexpected mount at /etc", reason)
     await assert_correct_container_works(node, claim, pod)

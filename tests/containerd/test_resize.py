@@ -8,7 +8,7 @@ import pytest
 from vgpu_simulator.kubelet.values import KubeletRefusal
 from vgpu_simulator.node.manifests import GIB, Share
 from vgpu_simulator.pods import Mount
-from vgpu_testkit.containerd.refusals import start_refused
+from vgpu_testkit.containerd.rejections import start_rejected
 from vgpu_testkit.containerd.vgpu_node import LIBRARY_SPEC, Slice, VgpuNode
 from vgpu_testkit.dra.extensions import HOTPLUG, HOTPLUG_ON, UNPRIVILEGED, extend
 from vgpu_testkit.host.device_access import ALLOWED, open_error
@@ -142,4 +142,4 @@ async def test_a_hotplug_container_that_could_open_other_gpus_does_not_start(nod
     ]
 
     for attempt, change in enumerate(changes):
-        assert "hotplug claim" in await start_refused(node, pod, node.spec(claim, attempt=attempt, **UNPRIVILEGED | change))
+        assert "hotplug claim" in await start_rejected(node, pod, node.spec(claim, attempt=attempt, **UNPRIVILEGED | change))

@@ -18,7 +18,7 @@ from vgpu_simulator.node.manifests import Manifest, Share
 from vgpu_simulator.nri.framing import Request, Response
 from vgpu_simulator.pods import ContainerSpec, Pod
 from vgpu_testkit.containerd.recording_plugin import RecordingPlugin
-from vgpu_testkit.containerd.refusals import HALF, assert_correct_container_works, start_error
+from vgpu_testkit.containerd.rejections import HALF, assert_correct_container_works, start_error
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
 from vgpu_testkit.host.device_access import DENIED, open_error
 

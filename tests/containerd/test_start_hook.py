@@ -11,7 +11,7 @@ from grpclib.exceptions import GRPCError
 from vgpu_simulator.containerd.cri import Cri
 from vgpu_simulator.node.manifests import Manifest
 from vgpu_simulator.pods import Mount
-from vgpu_testkit.containerd.refusals import HALF, start_refused
+from vgpu_testkit.containerd.rejections import HALF, start_rejected
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
 
 pytestmark = [pytest.mark.crio, pytest.mark.parametrize("containerd_process", ["crio"], indirect=True)]
@@ -29,7 +29,7 @@ async def test_root_with_all_file_capabilities_does_not_pass_unapproved(node: Vg
     command = ("/bin/sh", "-c", "touch /marker/ran")
     spec = node.spec(claim, add_capabilities=("SYS_ADMIN", "DAC_OVERRIDE"), mounts=(Mount("/marker", tmp_path),), command=command)
 
-    assert "SYS_ADMIN" in await start_refused(node, await node.run_pod(), spec)
+    assert "SYS_ADMIN" in await start_rejected(node, await node.run_pod(), spec)
     assert not (tmp_path / "ran").exists()
 
 

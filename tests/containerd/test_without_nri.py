@@ -12,7 +12,7 @@ from grpclib.exceptions import GRPCError
 
 from vgpu_simulator.node.manifests import GIB, Share
 from vgpu_simulator.pods import ContainerSpec, ContainerState, Mount, Pod
-from vgpu_testkit.containerd.refusals import assert_stopped_by_hook, start_error
+from vgpu_testkit.containerd.rejections import assert_stopped_by_hook, start_error
 from vgpu_testkit.containerd.vgpu_node import Slice, VgpuNode, freeze, thaw, until
 from vgpu_testkit.nri.fake_partitions import FakePartitions, serving
 

@@ -6,7 +6,7 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from vgpu_testkit.api.store import Object, Refused, Store, Target, bookmark, parse_target
+from vgpu_testkit.api.store import Object, StatusError, Store, Target, bookmark, parse_target
 
 PODS = "/api/v1/namespaces/team/pods"
 
@@ -49,7 +49,7 @@ def test_list_has_the_selected_objects_in_order_and_without_their_kind(store: St
 
 @pytest.mark.parametrize("query", ["fieldSelector=spec.priority=1", "fieldSelector=spec.nodeName", "labelSelector=app in web"])
 def test_unsupported_selector_is_rejected(query: str) -> None:
-    with pytest.raises(Refused) as rejected:
+    with pytest.raises(StatusError) as rejected:
         at(f"{PODS}?{query}")
 
     assert rejected.value.code == 400
@@ -81,7 +81,7 @@ def test_remaining_items_are_counted_only_without_a_selector(store: Store, query
     ],
 )
 def test_invalid_or_stale_write_is_rejected(store: Store, operation: str, name: str, body: Object, code: int) -> None:
-    with pytest.raises(Refused) as rejected:
+    with pytest.raises(StatusError) as rejected:
         getattr(store, operation)(at(PODS + name), body)
 
     assert (rejected.value.code, store.version) == (code, 103)

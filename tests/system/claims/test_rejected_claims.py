@@ -69,7 +69,7 @@ def asked(**capacity: str) -> Change:
 
 PARAMETERS = "status.allocation.devices.config[0].opaque.parameters"
 OTHER_UID = "99999999-8f0a-4f57-9d0e-6a6d1b2c7e10"
-REFUSED: tuple[tuple[str, Change, tuple[str, ...]], ...] = (
+REJECTED: tuple[tuple[str, Change, tuple[str, ...]], ...] = (
     ("replaced", metadata(uid=OTHER_UID), ("research/half", f"now has uid {OTHER_UID}", f"kubelet requested {UID}", "replaced")),
     (
         "upper-case uid",
@@ -136,7 +136,7 @@ REFUSED: tuple[tuple[str, Change, tuple[str, ...]], ...] = (
 )
 
 
-@pytest.mark.parametrize(("change", "words"), [row[1:] for row in REFUSED], ids=[row[0] for row in REFUSED])
+@pytest.mark.parametrize(("change", "words"), [row[1:] for row in REJECTED], ids=[row[0] for row in REJECTED])
 async def test_unsatisfiable_allocation_is_rejected_with_an_explanation(
     shared_bench: DraBench, change: Change, words: tuple[str, ...]
 ) -> None:

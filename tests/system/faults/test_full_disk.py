@@ -32,7 +32,7 @@ PODS = tuple(
     for claim in ("prepared", "refused")
 )
 PREPARED = replace(half_a_gpu("prepared", device="vgpu-1", uid="11111111-0f8a-4f57-9d0e-6a6d1b2c7e10"), reserved_for=PODS[:1])
-REFUSED = replace(half_a_gpu("refused", device="vgpu-2", uid="22222222-0f8a-4f57-9d0e-6a6d1b2c7e10"), reserved_for=PODS[1:])
+REJECTED = replace(half_a_gpu("refused", device="vgpu-2", uid="22222222-0f8a-4f57-9d0e-6a6d1b2c7e10"), reserved_for=PODS[1:])
 
 EXHAUSTED = pytest.mark.parametrize("of", ["blocks", "inodes"])
 
@@ -49,7 +49,7 @@ def disk(bench: DraBench) -> Iterator[SmallDisk]:
 async def small(bench: DraBench, disk: SmallDisk, request: pytest.FixtureRequest) -> DraBench:
     """PREPARED is prepared. A test's parameter are further variables of dra-plugin."""
     bench.dra.environment |= getattr(request, "param", {})
-    for manifest in (PREPARED, REFUSED, *PODS):
+    for manifest in (PREPARED, REJECTED, *PODS):
         manifest.write(bench.claims)
     await bench.start()
     await bench.prepare(PREPARED)
@@ -71,8 +71,8 @@ async def test_full_disk_fails_new_work_and_keeps_existing_state(small: DraBench
     before = small.picture()
 
     with disk.full():
-        with pytest.raises(KubeletRefusal, match=rf"{small.claim_dir(REFUSED)}\S*: ENOSPC \(No space left on device\)"):
-            await small.prepare(REFUSED)
+        with pytest.raises(KubeletRefusal, match=rf"{small.claim_dir(REJECTED)}\S*: ENOSPC \(No space left on device\)"):
+            await small.prepare(REJECTED)
         with pytest.raises(GRPCError, match=r"config/vgpu.config: ENOSPC|binding.json: ENOSPC|_train: ENOSPC") as rejection:
             await small.ensure(PREPARED, CONTAINER)
         assert rejection.value.status is Status.INTERNAL
@@ -81,7 +81,7 @@ async def test_full_disk_fails_new_work_and_keeps_existing_state(small: DraBench
 
     await small.until_trash_is_empty()
     assert small.picture() == before
-    await small.prepare(REFUSED)
+    await small.prepare(REJECTED)
     await small.ensure(PREPARED, CONTAINER)
 
 

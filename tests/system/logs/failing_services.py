@@ -65,10 +65,10 @@ def test_teardown(crash_in_teardown: None) -> None:
 
 
 async def test_review(tmp_path: Path) -> None:
-    async def judge(_: object) -> None:
+    async def validator(_: object) -> None:
         raise ValueError("a bug")
 
-    async with served(tmp_path, {"pods": judge}) as webhook:
+    async with served(tmp_path, {"pods": validator}) as webhook:
         await webhook.ask("/pods")
 
 

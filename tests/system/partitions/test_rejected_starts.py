@@ -58,7 +58,7 @@ def lives_in(cgroup: str) -> Arrange:
     return lambda bench: bench.host.show_process(HOLDER.pid, cgroup=cgroup, mounts=bench.mounts_of(HOLDER))
 
 
-REFUSED: tuple[tuple[str, Arrange, Call, Status, tuple[str, ...]], ...] = (
+REJECTED: tuple[tuple[str, Arrange, Call, Status, tuple[str, ...]], ...] = (
     ("start of no id", nothing, start("x"), INVALID, ("runtime container id is 'x'", "64 lower-case hex")),
     (
         "start unknown",
@@ -156,7 +156,7 @@ REFUSED: tuple[tuple[str, Arrange, Call, Status, tuple[str, ...]], ...] = (
 )
 
 
-@pytest.mark.parametrize(("arrange", "call", "status", "words"), [r[1:] for r in REFUSED], ids=[r[0] for r in REFUSED])
+@pytest.mark.parametrize(("arrange", "call", "status", "words"), [r[1:] for r in REJECTED], ids=[r[0] for r in REJECTED])
 async def test_call_not_permitted_for_its_container_is_rejected_with_an_explanation(
     bench: DraBench, arrange: Arrange, call: Call, status: Status, words: tuple[str, ...]
 ) -> None:

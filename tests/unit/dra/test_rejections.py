@@ -622,9 +622,9 @@ ROWS = {
 
 
 def rejected(refuse: Refuse) -> VgpuError:
-    with pytest.raises(VgpuError) as refusal:
+    with pytest.raises(VgpuError) as rejection:
         refuse()
-    return refusal.value
+    return rejection.value
 
 
 @pytest.mark.parametrize("situation", ROWS)
@@ -644,24 +644,24 @@ MODULES = (
 )
 
 
-_REFUSAL = re.compile(r"type\(exc\)|(?!ValueError|AssertionError)[A-Z]")
+_REJECTION = re.compile(r"type\(exc\)|(?!ValueError|AssertionError)[A-Z]")
 
 
 def _raises(module: ModuleType) -> Iterator[range]:
     """Yields the lines of each statement that raises a rejection."""
     for node in ast.walk(ast.parse(inspect.getsource(module))):
-        if isinstance(node, ast.Raise) and node.exc is not None and _REFUSAL.match(ast.unparse(node.exc)):
+        if isinstance(node, ast.Raise) and node.exc is not None and _REJECTION.match(ast.unparse(node.exc)):
             yield range(node.lineno, (node.end_lineno or node.lineno) + 1)
 
 
-def _places(refusal: BaseException | None) -> Iterable[tuple[str, int]]:
+def _places(rejection: BaseException | None) -> Iterable[tuple[str, int]]:
     """Returns where a rejection was raised, and where its cause was."""
-    while refusal is not None:
-        traceback = refusal.__traceback__
+    while rejection is not None:
+        traceback = rejection.__traceback__
         while traceback is not None:
             yield traceback.tb_frame.f_code.co_filename, traceback.tb_lineno
             traceback = traceback.tb_next
-        refusal = refusal.__cause__
+        rejection = rejection.__cause__
 
 
 def test_every_rejection_of_these_modules_has_a_row() -> None:

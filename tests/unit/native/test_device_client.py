@@ -20,12 +20,12 @@ REGISTER_UUID = "0a1b2c3d-0000-4000-8000-00000000beef"
 
 
 class Registry(VDeviceRegistryBase):
-    """Records requests; `refusal` is raised for each, `silent` holds each until it is cancelled."""
+    """Records requests; `rejection` is raised for each, `silent` holds each until it is cancelled."""
 
-    def __init__(self, *, refusal: GRPCError | None = None, silent: bool = False) -> None:
+    def __init__(self, *, rejection: GRPCError | None = None, silent: bool = False) -> None:
         self.requests: list[ContainerDeviceRequest] = []
         self.cancelled = asyncio.Event()
-        self._refusal = refusal
+        self._refusal = rejection
         self._silent = silent
 
     async def register_container_device(self, message: ContainerDeviceRequest) -> ContainerDeviceResponse:
@@ -87,8 +87,8 @@ async def test_registration_sends_empty_identities_when_the_limits_file_has_none
 
 
 async def test_multiline_rejection_is_printed_on_one_line(native: Path, tmp_path: Path) -> None:
-    refusal = GRPCError(Status.PERMISSION_DENIED, "pod »a« is not\nyours, 100% sure — Größe 5")
-    async with serving(Registry(refusal=refusal), tmp_path / "s.sock"):
+    rejection = GRPCError(Status.PERMISSION_DENIED, "pod »a« is not\nyours, 100% sure — Größe 5")
+    async with serving(Registry(rejection=rejection), tmp_path / "s.sock"):
         outcome = await run_client(native, "--address", str(tmp_path / "s.sock"), "--register-uuid", "u")
 
     assert outcome == (
@@ -98,7 +98,7 @@ async def test_multiline_rejection_is_printed_on_one_line(native: Path, tmp_path
 
 
 async def test_rejection_has_an_empty_description_when_the_server_gives_none(native: Path, tmp_path: Path) -> None:
-    async with serving(Registry(refusal=GRPCError(Status.UNAVAILABLE)), tmp_path / "s.sock"):
+    async with serving(Registry(rejection=GRPCError(Status.UNAVAILABLE)), tmp_path / "s.sock"):
         outcome = await run_client(native, "--address", str(tmp_path / "s.sock"), "--register-uuid", "u")
 
     assert outcome == (1, "device-client: rpc error: code = Unavailable desc = \n")

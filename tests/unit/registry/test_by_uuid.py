@@ -243,7 +243,7 @@ async def test_a_call_is_held_until_dra_plugin_is_back(node: RegistryNode, chann
 @pytest.mark.usefixtures("registry")
 async def test_a_call_is_held_while_dra_plugin_says_not_now_or_is_older(node: RegistryNode, channel: Channel) -> None:
     node.runs(CONTAINER, [ME])
-    dra = DraStandIn(node, refusal=GRPCError(Status.UNAVAILABLE, "waiting for the writer lock"))
+    dra = DraStandIn(node, rejection=GRPCError(Status.UNAVAILABLE, "waiting for the writer lock"))
     dra.prepare(CONTAINER, register_uuid=UUID)
 
     async with asyncio.TaskGroup() as tasks:
@@ -252,9 +252,9 @@ async def test_a_call_is_held_while_dra_plugin_says_not_now_or_is_older(node: Re
             await node.until_held(1, reason="this version of dra-plugin does not support register UUIDs")
         async with dra.serving():
             await node.until_held(1, reason="waiting for the writer lock")
-            dra.refusal = GRPCError(Status.ABORTED, "the container was released")
+            dra.rejection = GRPCError(Status.ABORTED, "the container was released")
             await node.until_held(1, reason="the container was released")
-            dra.refusal = None
+            dra.rejection = None
             await node.until_none_held()
 
     assert node.recorded(CONTAINER) == (ME,)
@@ -265,11 +265,11 @@ async def test_a_call_at_its_deadline_is_unavailable_with_the_last_reason(
     node: RegistryNode, dra: DraStandIn, channel: Channel
 ) -> None:
     node.runs(CONTAINER, [ME])
-    dra.refusal = GRPCError(Status.UNAVAILABLE, "waiting for the writer lock")
+    dra.rejection = GRPCError(Status.UNAVAILABLE, "waiting for the writer lock")
 
-    refusal = await _rejection(channel, UUID_ALONE, timeout_s=1.0)
+    rejection = await _rejection(channel, UUID_ALONE, timeout_s=1.0)
 
-    assert refusal == (Status.UNAVAILABLE, "waiting for the writer lock")
+    assert rejection == (Status.UNAVAILABLE, "waiting for the writer lock")
     _, (entry,) = await node.debug("/debug/registrations")
     assert (entry["verdict"], entry["attempts"]) == ("unavailable", len(dra.binds))
 
@@ -277,7 +277,7 @@ async def test_a_call_at_its_deadline_is_unavailable_with_the_last_reason(
 @pytest.mark.usefixtures("registry")
 async def test_a_fault_of_dra_plugin_ends_the_call(node: RegistryNode, dra: DraStandIn, channel: Channel) -> None:
     node.runs(CONTAINER, [ME])
-    dra.refusal = GRPCError(Status.INTERNAL, "cannot write binding.json: ENOSPC")
+    dra.rejection = GRPCError(Status.INTERNAL, "cannot write binding.json: ENOSPC")
 
     assert await _rejection(channel, UUID_ALONE) == (
         Status.INTERNAL,
@@ -307,7 +307,7 @@ async def test_rejection_is_shared_only_by_callers_with_the_same_request(
     other_channel, other_pid = another
     node.runs(CONTAINER, [ME, other_pid])
     dra.prepare(CONTAINER, register_uuid=UUID)
-    dra.refusal = GRPCError(Status.UNAVAILABLE, "waiting for the writer lock")
+    dra.rejection = GRPCError(Status.UNAVAILABLE, "waiting for the writer lock")
 
     async with asyncio.TaskGroup() as tasks:
         liar = tasks.create_task(_rejection(other_channel, UUID_ALONE | {"register_uuid": UNKNOWN}))
@@ -316,7 +316,7 @@ async def test_rejection_is_shared_only_by_callers_with_the_same_request(
         await node.until_held(2, reason="waiting for the writer lock")
         tasks.create_task(register(channel, CONTAINER, said=UUID_ALONE))
         await node.until_held(3, reason="waiting for the writer lock")
-        dra.refusal = None
+        dra.rejection = None
 
     assert liar.result()[0] is misnamed.result()[0] is Status.PERMISSION_DENIED
     assert misnamed.result()[1] == "dra-plugin rejected the register_uuid: its partition is not for container sidecar"
@@ -331,7 +331,7 @@ async def test_caller_whose_pid_was_reused_fails_no_other_caller(
     elsewhere = node_container(2)
     node.runs(CONTAINER, [ME, other_pid])
     dra.prepare(CONTAINER, register_uuid=UUID)
-    dra.refusal = GRPCError(Status.UNAVAILABLE, "waiting for the writer lock")
+    dra.rejection = GRPCError(Status.UNAVAILABLE, "waiting for the writer lock")
 
     async with asyncio.TaskGroup() as tasks:
         ended = tasks.create_task(_rejection(other_channel, UUID_ALONE))
@@ -340,7 +340,7 @@ async def test_caller_whose_pid_was_reused_fails_no_other_caller(
         await node.until_held(2, reason="waiting for the writer lock")
         node.process(other_pid, elsewhere.cgroup, ticks=2000)
         node.populate(CONTAINER.cgroup, [ME])
-        dra.refusal = None
+        dra.rejection = None
 
     assert ended.result() == (Status.PERMISSION_DENIED, f"the calling process {other_pid} has exited")
     assert node.recorded(CONTAINER) == (ME,)

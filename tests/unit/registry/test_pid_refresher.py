@@ -174,11 +174,11 @@ async def test_a_list_that_cannot_be_recorded_is_tried_again_and_stops_no_other(
     for container in (ONE, TWO):
         node.bind(container)
         node.populate(container.cgroup, [4])
-    dra.refusal = GRPCError(Status.INTERNAL, "cannot write: ENOSPC")
+    dra.rejection = GRPCError(Status.INTERNAL, "cannot write: ENOSPC")
     await reread.refresh()
     assert _count(metrics, "failed") == 2.0
 
-    dra.refusal = None
+    dra.rejection = None
     await reread.refresh()
 
     assert (node.recorded(ONE), node.recorded(TWO)) == ((4,), (4,))

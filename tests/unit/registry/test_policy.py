@@ -43,7 +43,7 @@ SAID = ReportedIdentity(pod_uid=POD, container=ContainerName("main"))
 SEEN = CgroupSnapshot(pids=(40, 42), caller_ticks=7000)
 TAKING_TURNS = BoundPartition(partition=REF, binding=replace(BINDING, container=ContainerName("")))
 UUID = RegisterUuid("55555555-5555-4555-8555-555555555555")
-REFUSED = "dra-plugin rejected the register_uuid: it is of another pod"
+REJECTED = "dra-plugin rejected the register_uuid: it is of another pod"
 PLACE = ContainerCgroup(pod_uid=POD, container_id=ID, path=f"/kubepods/pod{POD}/{ID}")
 
 
@@ -159,13 +159,13 @@ def test_registration_validation_returns_each_verdict_with_its_reason(
     [
         (SAID, None, NotYet(reason=f"no partition is bound to container {'a' * 64}")),
         (ReportedIdentity(register_uuid=UUID), None, NotYet(reason=f"no partition is bound to container {'a' * 64}")),
-        (ReportedIdentity(register_uuid=UUID), "it is of another pod", Denied(reason=REFUSED)),
-        (ReportedIdentity(pod_uid=POD, register_uuid=UUID), "it is of another pod", Denied(reason=REFUSED)),
-        (ReportedIdentity(container=ContainerName("main"), register_uuid=UUID), "it is of another pod", Denied(reason=REFUSED)),
+        (ReportedIdentity(register_uuid=UUID), "it is of another pod", Denied(reason=REJECTED)),
+        (ReportedIdentity(pod_uid=POD, register_uuid=UUID), "it is of another pod", Denied(reason=REJECTED)),
+        (ReportedIdentity(container=ContainerName("main"), register_uuid=UUID), "it is of another pod", Denied(reason=REJECTED)),
         (
             replace(SAID, register_uuid=UUID),
             "it is of another pod",
-            NotYet(reason=f"no partition is bound to container {'a' * 64}; {REFUSED}"),
+            NotYet(reason=f"no partition is bound to container {'a' * 64}; {REJECTED}"),
         ),
     ],
 )

@@ -98,14 +98,14 @@ async def test_call_is_held_while_dra_plugin_says_not_now_or_superseded(
 ) -> None:
     node.runs(CONTAINER, [ME])
     node.bind(CONTAINER)
-    dra.refusal = GRPCError(Status.UNAVAILABLE, "waiting for the writer lock")
+    dra.rejection = GRPCError(Status.UNAVAILABLE, "waiting for the writer lock")
 
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(register(channel, CONTAINER))
         await node.until_held(1, reason="waiting for the writer lock")
-        dra.refusal = GRPCError(Status.ABORTED, "a newer container took its place")
+        dra.rejection = GRPCError(Status.ABORTED, "a newer container took its place")
         await node.until_held(1, reason="a newer container took its place")
-        dra.refusal = None
+        dra.rejection = None
 
     assert node.recorded(CONTAINER) == (ME,)
 

@@ -26,7 +26,7 @@ CONTAINER = node_container(1)
 
 
 @pytest.mark.parametrize(
-    ("refusal", "status", "message"),
+    ("rejection", "status", "message"),
     [
         (
             GRPCError(Status.PERMISSION_DENIED, "claim is not prepared"),
@@ -49,11 +49,11 @@ CONTAINER = node_container(1)
 )
 @pytest.mark.usefixtures("registry")
 async def test_permanent_rejection_by_dra_plugin_fails_the_call(
-    node: RegistryNode, dra: DraStandIn, channel: Channel, refusal: GRPCError, status: Status, message: str
+    node: RegistryNode, dra: DraStandIn, channel: Channel, rejection: GRPCError, status: Status, message: str
 ) -> None:
     node.runs(CONTAINER, [ME])
     node.bind(CONTAINER)
-    dra.refusal = refusal
+    dra.rejection = rejection
 
     with pytest.raises(GRPCError) as caught:
         await register(channel, CONTAINER)
@@ -168,9 +168,9 @@ async def test_more_than_a_thousand_processes_are_rejected(node: RegistryNode, d
     node.populate(CONTAINER.cgroup, [ME, *range(4000000, 4001000)])
     node.bind(CONTAINER)
 
-    refusal = await _rejection(channel)
+    rejection = await _rejection(channel)
 
-    assert refusal == (Status.PERMISSION_DENIED, Mentions("container main has 1001 processes", "1000"))
+    assert rejection == (Status.PERMISSION_DENIED, Mentions("container main has 1001 processes", "1000"))
     assert dra.requests == []
 
 

@@ -19,7 +19,7 @@ from vgpu_simulator.pods import ContainerSpec, ContainerState
 from vgpu_simulator.runtime.processes import Isolation
 from vgpu_simulator.runtime.refusals import RuntimeRefused
 from vgpu_simulator.runtime.runtime import StandInRuntime
-from vgpu_testkit.runtime.sample_plugin import OURS, SamplePlugin, adjustment, answering, refusal
+from vgpu_testkit.runtime.sample_plugin import OURS, SamplePlugin, adjustment, answering, rejection
 
 
 async def test_adjustment_replaces_a_mount_and_wins_over_every_other_variable(
@@ -98,7 +98,7 @@ async def test_mount_marked_for_removal_goes_on_2_only(
 
 
 async def test_rejected_create_fails_closed_and_is_rolled_back(node: StandInRuntime, socket: Path) -> None:
-    answer = refusal(Status.FAILED_PRECONDITION, "request gpu is held")
+    answer = rejection(Status.FAILED_PRECONDITION, "request gpu is held")
     async with SamplePlugin(socket, answering(CreateContainer=answer), events=OURS) as plugin:
         await plugin.register()
         await node.nri.until_plugins(1)
@@ -122,7 +122,7 @@ async def test_rejected_create_fails_closed_and_is_rolled_back(node: StandInRunt
 
 
 async def test_rejected_start_fails_closed_and_nothing_has_run(node: StandInRuntime, socket: Path, folder: Path) -> None:
-    answer = refusal(Status.FAILED_PRECONDITION, "a volume lies there")
+    answer = rejection(Status.FAILED_PRECONDITION, "a volume lies there")
     async with SamplePlugin(socket, answering(START_CONTAINER=answer), events=OURS) as plugin:
         await plugin.register()
         await node.nri.until_plugins(1)
@@ -148,7 +148,7 @@ async def test_rejected_start_fails_closed_and_nothing_has_run(node: StandInRunt
 
 
 async def test_rejected_pod_is_not_created(node: StandInRuntime, socket: Path) -> None:
-    answer = refusal(Status.FAILED_PRECONDITION, "no pods")
+    answer = rejection(Status.FAILED_PRECONDITION, "no pods")
     async with SamplePlugin(socket, answering(RUN_POD_SANDBOX=answer)) as plugin:
         await plugin.register()
         await node.nri.until_plugins(1)

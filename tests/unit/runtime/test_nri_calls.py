@@ -11,7 +11,7 @@ from vgpu_proto import nri
 from vgpu_simulator.nri.framing import Request, Response
 from vgpu_simulator.pods import ContainerSpec, PodSpec
 from vgpu_simulator.runtime.runtime import StandInRuntime
-from vgpu_testkit.runtime.sample_plugin import ALL_EVENTS, OURS, SamplePlugin, adjustment, answering, refusal
+from vgpu_testkit.runtime.sample_plugin import ALL_EVENTS, OURS, SamplePlugin, adjustment, answering, rejection
 
 _UID = "0b7e4a1c-2f63-4d0e-9b5a-000000000001"
 
@@ -77,7 +77,7 @@ async def test_only_subscribed_events_come(node: StandInRuntime, socket: Path) -
 
 
 async def test_errors_of_other_events_are_forgotten(node: StandInRuntime, socket: Path) -> None:
-    answer = refusal(Status.INTERNAL, "no")
+    answer = rejection(Status.INTERNAL, "no")
     names = ("POST_CREATE_CONTAINER", "POST_START_CONTAINER", "StopContainer", "REMOVE_CONTAINER", "STOP_POD_SANDBOX")
     async with SamplePlugin(socket, answering(**dict.fromkeys(names, answer)), events=ALL_EVENTS) as plugin:
         await plugin.register()

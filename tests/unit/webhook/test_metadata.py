@@ -42,21 +42,21 @@ def pods(metadata, spec=POD):
 
 
 @pytest.fixture
-async def judge(bench):
+async def validator(bench):
     await bench.start_view()
     return MetadataValidator(bench.view, legacy_resources=DEFAULTS.resources, has_packing=lambda: True)
 
 
-async def check(judge, objects, *expected):
+async def check(validator, objects, *expected):
     for resource, document in objects:
-        answer = await judge(creation(resource, document))
+        answer = await validator(creation(resource, document))
         assert (answer.refusals, answer.warnings) == ((), expected), resource
 
 
-async def test_unknown_compute_policy_is_reported_in_the_words_of_the_event(judge):
+async def test_unknown_compute_policy_is_reported_in_the_words_of_the_event(validator):
     expected = f"annotation {COMPUTE} is 'balanced'; expected one of fixed, balance, none: defaulting to fixed"
 
-    await check(judge, claims(annotated(COMPUTE, "balanced")), expected)
+    await check(validator, claims(annotated(COMPUTE, "balanced")), expected)
 
 
 @pytest.mark.parametrize(
@@ -91,8 +91,8 @@ async def test_unknown_compute_policy_is_reported_in_the_words_of_the_event(judg
         ),
     ],
 )
-async def test_wrong_value_or_place_gets_a_warning(judge, objects, facts):
-    await check(judge, objects, Mentions(*facts))
+async def test_wrong_value_or_place_gets_a_warning(validator, objects, facts):
+    await check(validator, objects, Mentions(*facts))
 
 
 @pytest.mark.parametrize(
@@ -112,11 +112,13 @@ async def test_wrong_value_or_place_gets_a_warning(judge, objects, facts):
         ("manager.nvidia.com/trust", "manager.nvidia.com/trusted"),
     ],
 )
-async def test_misspelt_key_reaches_the_webhook_and_gets_a_suggestion(judge, key, meant):
+async def test_misspelt_key_reaches_the_webhook_and_gets_a_suggestion(validator, key, meant):
     (entry,) = (entry for entry in ENTRIES["webhooks"] if entry["name"].startswith("metadata."))
     assert re.search(re.search(r"matches\('(.*?)'\)", entry["matchConditions"][-1]["expression"])[1], key)
 
-    await check(judge, [*claims(annotated(key, "none")), *pods(labelled(key, "none"))], Mentions(key, f"did you mean {meant}?"))
+    await check(
+        validator, [*claims(annotated(key, "none")), *pods(labelled(key, "none"))], Mentions(key, f"did you mean {meant}?")
+    )
 
 
 @pytest.mark.parametrize(
@@ -132,27 +134,29 @@ async def test_misspelt_key_reaches_the_webhook_and_gets_a_suggestion(judge, key
         [("jobs", {"metadata": labelled(NODE, "spread"), "spec": {"template": {"metadata": labelled(NODE, "spread")}}})],
     ],
 )
-async def test_effective_and_foreign_keys_get_no_warning(judge, objects):
-    await check(judge, objects)
+async def test_effective_and_foreign_keys_get_no_warning(validator, objects):
+    await check(validator, objects)
 
 
-@pytest.mark.usefixtures("judge")
+@pytest.mark.usefixtures("validator")
 async def test_placement_policy_without_packing_gets_a_warning(bench):
-    judge = MetadataValidator(bench.view, legacy_resources=(), has_packing=lambda: False)
+    validator = MetadataValidator(bench.view, legacy_resources=(), has_packing=lambda: False)
 
-    await check(judge, [*pods(labelled(NODE, "spread")), *claims(labelled(TOPOLOGY, "prefer"))], Mentions("components/packing"))
-    await check(judge, pods(labelled(NODE, "none")))
+    await check(
+        validator, [*pods(labelled(NODE, "spread")), *claims(labelled(TOPOLOGY, "prefer"))], Mentions("components/packing")
+    )
+    await check(validator, pods(labelled(NODE, "none")))
 
 
-async def test_new_compute_policy_of_an_allocated_claim_gets_a_warning(judge):
+async def test_new_compute_policy_of_an_allocated_claim_gets_a_warning(validator):
     old = allocated(claim(a=SHARE), {"a": "vgpu-0"}, "train")
     new = old | {"metadata": annotated(COMPUTE, "balance")}
 
-    assert (await judge(update("resourceclaims", old, new))).warnings == (Mentions("already allocated", "delete its pods"),)
-    assert (await judge(update("resourceclaims", new, new))).warnings == ()
+    assert (await validator(update("resourceclaims", old, new))).warnings == (Mentions("already allocated", "delete its pods"),)
+    assert (await validator(update("resourceclaims", new, new))).warnings == ()
 
 
-@pytest.mark.usefixtures("judge")
+@pytest.mark.usefixtures("validator")
 @pytest.mark.parametrize(("requests", "is_ignored"), [([], False), (["b"], False), (["a"], True)])
 async def test_configuration_for_a_driver_that_serves_none_of_its_requests_gets_a_warning(bench, requests, is_ignored):
     network = {"selectors": [{"cel": {"expression": "device.driver == 'dra.net'"}}]}
@@ -171,25 +175,25 @@ def with_limits(limits, kind="containers"):
 
 
 @pytest.mark.parametrize("kind", ["containers", "initContainers"])
-async def test_resource_in_the_wrong_domain_gets_a_suggestion(judge, kind):
+async def test_resource_in_the_wrong_domain_gets_a_suggestion(validator, kind):
     expected = (
         "container main: the pod stays Pending unless a node advertises nvidia.com/memory; "
         "did you mean manager.nvidia.com/memory?"
     )
 
-    await check(judge, pods({}, with_limits({"nvidia.com/gpu": "1", "nvidia.com/memory": "8Gi"}, kind)), expected)
+    await check(validator, pods({}, with_limits({"nvidia.com/gpu": "1", "nvidia.com/memory": "8Gi"}, kind)), expected)
 
 
 @pytest.mark.parametrize("resource", ["nvidia.com/gpumem", "nvidia.com/vgpu-number"])
 @pytest.mark.parametrize("is_installed", [False, True])
-@pytest.mark.usefixtures("judge")
+@pytest.mark.usefixtures("validator")
 async def test_legacy_resource_names_the_component_unless_it_is_installed(bench, resource, is_installed):
-    judge = MetadataValidator(
+    validator = MetadataValidator(
         bench.view, legacy_resources=DEFAULTS.resources, has_packing=lambda: True, has_old_names=lambda: is_installed
     )
     expected = Mentions(f"container main: the pod stays Pending unless a node advertises {resource}", "add components/old-names")
 
-    await check(judge, pods({}, with_limits({"nvidia.com/gpu": "1", resource: "1"})), *[expected] * (not is_installed))
+    await check(validator, pods({}, with_limits({"nvidia.com/gpu": "1", resource: "1"})), *[expected] * (not is_installed))
 
 
 def test_misspelt_resources_reach_the_webhook_and_usual_ones_do_not():
@@ -200,47 +204,47 @@ def test_misspelt_resources_reach_the_webhook_and_usual_ones_do_not():
     assert [name for name in (*MISSPELT_RESOURCES, *usual) if re.search(pattern, name)] == list(MISSPELT_RESOURCES)
 
 
-@pytest.mark.usefixtures("judge")
+@pytest.mark.usefixtures("validator")
 async def test_resource_that_is_served_or_not_requested_gets_no_suggestion(bench):
     await bench.put("deviceclasses", {"metadata": {"name": "large"}, "spec": {"extendedResourceName": "nvidia.com/count"}})
-    judge = MetadataValidator(bench.view, legacy_resources=["nvidia.com/vram"], has_packing=lambda: True)
+    validator = MetadataValidator(bench.view, legacy_resources=["nvidia.com/vram"], has_packing=lambda: True)
     silent = {"nvidia.com/count": "1", "nvidia.com/vram": "8000", "nvidia.com/memory": "0", "manager.nvidia.com/mem": "8Gi"}
 
-    await check(judge, pods({}, with_limits({**silent, "nvidia.com/cores": "30"})), Mentions("manager.nvidia.com/cores?"))
+    await check(validator, pods({}, with_limits({**silent, "nvidia.com/cores": "30"})), Mentions("manager.nvidia.com/cores?"))
 
 
 @pytest.mark.parametrize("resource", ["manager.nvidia.com/memory", "nvidia.com/gpumem", "nvidia.com/vgpu-number"])
-async def test_mirror_pod_is_warned_that_its_static_pod_gets_no_share(judge, resource):
+async def test_mirror_pod_is_warned_that_its_static_pod_gets_no_share(validator, resource):
     spec = with_limits({"nvidia.com/gpu": "1", resource: "1"})
     mirror = {"metadata": annotated("kubernetes.io/config.mirror", "0f3a"), "spec": spec}
 
-    await check(judge, [("pods", mirror)], Mentions("container main", resource, "static pod", "DaemonSet"))
-    await check(judge, [("pods", {"spec": spec}), ("pods", mirror | {"spec": with_limits({"nvidia.com/gpu": "1"})})])
+    await check(validator, [("pods", mirror)], Mentions("container main", resource, "static pod", "DaemonSet"))
+    await check(validator, [("pods", {"spec": spec}), ("pods", mirror | {"spec": with_limits({"nvidia.com/gpu": "1"})})])
 
 
-async def test_node_name_gets_a_warning_once_a_device_class_serves_the_resource(bench, judge):
+async def test_node_name_gets_a_warning_once_a_device_class_serves_the_resource(bench, validator):
     spec = with_limits({"nvidia.com/gpu": "1"})
     pinned = spec | {"nodeName": "node-a"}
-    await check(judge, pods({}, pinned))
+    await check(validator, pods({}, pinned))
 
     await bench.put("deviceclasses", {"metadata": {"name": "whole"}, "spec": {"extendedResourceName": "nvidia.com/gpu"}})
 
-    await check(judge, pods({}, pinned), Mentions("starts without nvidia.com/gpu", "nodeName", "use a nodeSelector"))
+    await check(validator, pods({}, pinned), Mentions("starts without nvidia.com/gpu", "nodeName", "use a nodeSelector"))
     mirror = {"metadata": annotated("kubernetes.io/config.mirror", "0f3a"), "spec": pinned}
-    await check(judge, [("pods", mirror)], Mentions("starts without nvidia.com/gpu", "static pod"))
-    await check(judge, pods({}, spec))
-    await check(judge, pods({}, pinned | with_limits({"nvidia.com/gpu": "1", "manager.nvidia.com/memory": "8Gi"})))
-    assert (await judge(update("pods", {"spec": pinned}, {"metadata": labelled("a", "b"), "spec": pinned}))).warnings == ()
+    await check(validator, [("pods", mirror)], Mentions("starts without nvidia.com/gpu", "static pod"))
+    await check(validator, pods({}, spec))
+    await check(validator, pods({}, pinned | with_limits({"nvidia.com/gpu": "1", "manager.nvidia.com/memory": "8Gi"})))
+    assert (await validator(update("pods", {"spec": pinned}, {"metadata": labelled("a", "b"), "spec": pinned}))).warnings == ()
 
 
 @pytest.mark.parametrize(
     ("metadata", "scheduler"), [({}, "hami-scheduler"), (annotated("nvidia.com/use-gputype", "H100"), "default-scheduler")]
 )
-async def test_node_name_gets_no_warning_in_a_workload_whose_pods_are_converted_from_hami(bench, judge, metadata, scheduler):
+async def test_node_name_gets_no_warning_in_a_workload_whose_pods_are_converted_from_hami(bench, validator, metadata, scheduler):
     await bench.put("deviceclasses", {"metadata": {"name": "whole"}, "spec": {"extendedResourceName": "nvidia.com/gpu"}})
     unconverted, *workloads = pods(
         metadata, with_limits({"nvidia.com/gpu": "1"}) | {"nodeName": "node-a", "schedulerName": scheduler}
     )
 
-    await check(judge, workloads)
-    await check(judge, [unconverted], Mentions("starts without nvidia.com/gpu", "nodeName"))
+    await check(validator, workloads)
+    await check(validator, [unconverted], Mentions("starts without nvidia.com/gpu", "nodeName"))

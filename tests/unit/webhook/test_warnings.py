@@ -26,7 +26,7 @@ PLAIN = {"name": "main"}
 
 
 @pytest.fixture
-async def judge(bench: Bench) -> PodValidator:
+async def validator(bench: Bench) -> PodValidator:
     network = {"selectors": [{"cel": {"expression": "device.driver == 'dra.net'"}}]}
     bench.server.put("deviceclasses", {"metadata": {"name": "nic"}, "spec": network})
     await bench.start_view()
@@ -37,11 +37,11 @@ def deployment(document: Object) -> Review:
     return creation("deployments", {"metadata": metadata("train"), "spec": {"template": document}})
 
 
-async def warnings(judge: PodValidator, document: Object) -> tuple[str, ...]:
+async def warnings(validator: PodValidator, document: Object) -> tuple[str, ...]:
     """The warnings for the pod, which is admitted. A Deployment and a CronJob must get the same."""
-    answer = await judge.judge_new_pod(creation("pods", document))
+    answer = await validator.judge_new_pod(creation("pods", document))
     cron_job = creation("cronjobs", {"metadata": metadata("train"), "spec": {"jobTemplate": {"spec": {"template": document}}}})
-    assert answer == await judge.judge_workload(deployment(document)) == await judge.judge_workload(cron_job)
+    assert answer == await validator.judge_workload(deployment(document)) == await validator.judge_workload(cron_job)
     return answer.warnings
 
 
@@ -61,7 +61,9 @@ async def warnings(judge: PodValidator, document: Object) -> tuple[str, ...]:
         (devices("nic", memory="4Gi"), None),
     ],
 )
-async def test_request_that_takes_more_than_it_names(bench: Bench, judge: PodValidator, wanted: Object, fact: str | None) -> None:
+async def test_request_that_takes_more_than_it_names(
+    bench: Bench, validator: PodValidator, wanted: Object, fact: str | None
+) -> None:
     document, of_claims = (
         await bench.put("resourceclaims", claim(a=wanted)),
         ClaimValidator(bench.view, larger_gpus_may_come=False),
@@ -70,7 +72,7 @@ async def test_request_that_takes_more_than_it_names(bench: Bench, judge: PodVal
 
     assert (await of_claims(creation("resourceclaims", document))).warnings == expected
     assert (await of_claims(creation("resourceclaimtemplates", template_of(document)))).warnings == expected
-    assert await warnings(judge, pod(container())) == expected
+    assert await warnings(validator, pod(container())) == expected
 
 
 @pytest.mark.parametrize(
@@ -93,52 +95,54 @@ async def test_request_that_takes_more_than_it_names(bench: Bench, judge: PodVal
         (pod(container(request="a"), initContainers=[container("s", request="b", restartPolicy="Always")]), None),
     ],
 )
-async def test_gpu_that_no_container_uses(bench: Bench, judge: PodValidator, document: Object, expected: object) -> None:
+async def test_gpu_that_no_container_uses(bench: Bench, validator: PodValidator, document: Object, expected: object) -> None:
     gpus = claim(a=devices(), b=[devices("mig-manager"), devices("gpu-manager")], c=devices("nic"))
     await bench.put("resourceclaims", gpus)
     await bench.put("resourceclaimtemplates", template_of(gpus))
 
-    assert await warnings(judge, document) == ((expected,) if expected else ())
+    assert await warnings(validator, document) == ((expected,) if expected else ())
 
 
-async def test_extensions_other_drivers_and_admin_access_need_no_container(bench: Bench, judge: PodValidator) -> None:
+async def test_extensions_other_drivers_and_admin_access_need_no_container(bench: Bench, validator: PodValidator) -> None:
     extension = claim(a=devices(memory="1Gi", cores="1"))
     extension["spec"]["devices"]["config"] = [config_entry(pod="target", pod_uid=metadata("target")["uid"], container="main")]
 
     for document in (extension, claim(a=devices("nic")), claim(a=devices("gpu-manager") | {"adminAccess": True})):
         await bench.put("resourceclaims", document)
-        assert await warnings(judge, pod(PLAIN)) == ()
+        assert await warnings(validator, pod(PLAIN)) == ()
 
 
-async def test_unused_gpu_gets_its_warning_also_after_an_extension(bench: Bench, judge: PodValidator) -> None:
+async def test_unused_gpu_gets_its_warning_also_after_an_extension(bench: Bench, validator: PodValidator) -> None:
     extension = claim("more", a=devices(memory="1Gi", cores="1"))
     extension["spec"]["devices"]["config"] = [config_entry(pod="target", pod_uid=metadata("target")["uid"], container="main")]
     for document in (extension, claim(a=devices())):
         await bench.put("resourceclaims", document)
     entries = [{"name": name, "resourceClaimName": name} for name in ("more", "gpus")]
 
-    assert await warnings(judge, pod(PLAIN, resourceClaims=entries)) == (Mentions("claim lab/gpus: no container references"),)
+    assert await warnings(validator, pod(PLAIN, resourceClaims=entries)) == (Mentions("claim lab/gpus: no container references"),)
 
 
-async def test_converted_pod_gets_no_advice_about_a_claim_that_its_author_never_wrote(bench: Bench, judge: PodValidator) -> None:
+async def test_converted_pod_gets_no_advice_about_a_claim_that_its_author_never_wrote(
+    bench: Bench, validator: PodValidator
+) -> None:
     document = legacy.pod(legacy.box(gpucores=30)) | {"metadata": metadata("train")}
     answer = await LegacyConverter(bench.api, bench.view, unit_mib=1).judge(creation("pods", document))
 
-    assert await warnings(judge, legacy.patched(document, answer.patch)) == ()
+    assert await warnings(validator, legacy.patched(document, answer.patch)) == ()
 
 
-async def test_workload_is_admitted_with_the_errors_of_its_pods_as_warnings(bench: Bench, judge: PodValidator) -> None:
+async def test_workload_is_admitted_with_the_errors_of_its_pods_as_warnings(bench: Bench, validator: PodValidator) -> None:
     await bench.put("resourceclaims", claim(a=devices()))
     old_names = LegacyConverter(bench.api, bench.view, unit_mib=1)
 
-    with_claim = await judge.judge_workload(deployment(pod(container(request="typo"))))
+    with_claim = await validator.judge_workload(deployment(pod(container(request="typo"))))
     with_legacy_names = await old_names.judge_workload(deployment(legacy.pod(legacy.box(gpumem="8Gi"))))
 
     assert (with_claim.refusals, with_claim.warnings) == ((), (Mentions("its pods will be rejected", "typo"),))
     assert (with_legacy_names.refusals, with_legacy_names.warnings) == ((), (Mentions("will be rejected", "8Gi"),))
 
 
-@pytest.mark.usefixtures("judge")
+@pytest.mark.usefixtures("validator")
 async def test_legacy_workload_is_not_changed_and_hears_that_opt_out_labels_have_no_effect(bench: Bench) -> None:
     await bench.put("namespaces", {"metadata": {"name": "lab", "labels": {"hami.io/webhook": "ignore"}}})
     document = legacy.pod(legacy.box(gpucores=30)) | {"metadata": {"labels": {"vgpu-manager.io/ignore-webhook": "true"}}}
@@ -151,13 +155,14 @@ async def test_legacy_workload_is_not_changed_and_hears_that_opt_out_labels_have
 
 
 @pytest.mark.parametrize("example", sorted(EXAMPLES))
-async def test_shipped_example_gets_no_warning(bench: Bench, judge: PodValidator, example: str) -> None:
+async def test_shipped_example_gets_no_warning(bench: Bench, validator: PodValidator, example: str) -> None:
     of_claims = ClaimValidator(bench.view, larger_gpus_may_come=False)
     for document in yaml.safe_load_all(EXAMPLES[example]):
         resource = f"{document['kind'].lower()}s"
         document["metadata"] |= metadata(document["metadata"]["name"])
 
         assert (
-            await (judge.judge_new_pod if resource == "pods" else of_claims)(creation(resource, document)) == AdmissionResponse()
+            await (validator.judge_new_pod if resource == "pods" else of_claims)(creation(resource, document))
+            == AdmissionResponse()
         )
         await bench.put(resource, document)

@@ -15,7 +15,7 @@ from typing import Any
 
 from aiohttp import web
 
-from vgpu_testkit.api.objects import Route, refusal
+from vgpu_testkit.api.objects import Route, rejection
 
 NODE = "/api/v1/nodes/{name}"
 _NAME = re.compile(r"([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?\Z")
@@ -55,7 +55,7 @@ class NodeStore:
     async def watch(self, request: web.Request) -> web.StreamResponse:
         """A watch of one node without a resourceVersion, which starts with the current object."""
         if request.query.get("watch") != "true" or not self.allows_watch:
-            return refusal(403, "nodes is forbidden")
+            return rejection(403, "nodes is forbidden")
         self.watches_started += 1
         name, kind = request.query["fieldSelector"].removeprefix("metadata.name="), "ADDED"
         response = web.StreamResponse(headers={"Content-Type": "application/json"})
@@ -77,7 +77,7 @@ class NodeStore:
     def _get(self, request: web.Request, _: Any) -> web.Response:
         name = request.match_info["name"]
         if name not in self.uids:
-            return refusal(404, f'nodes "{name}" not found')
+            return rejection(404, f'nodes "{name}" not found')
         return web.json_response(self._document(name))
 
     def _document(self, name: str) -> dict[str, Any]:
@@ -89,17 +89,17 @@ class NodeStore:
     def _patch(self, request: web.Request, body: Any) -> web.Response:
         """A merge patch of labels or of the taints. A label that becomes null is removed."""
         if request.headers["Content-Type"] != "application/merge-patch+json":
-            return refusal(415, "the body of the request was in an unknown format")
+            return rejection(415, "the body of the request was in an unknown format")
         self.before_patch()
         if body.get("metadata", {}).get("resourceVersion", str(self._version)) != str(self._version):
-            return refusal(409, "the object has been modified; please apply your changes to the latest version and try again")
+            return rejection(409, "the object has been modified; please apply your changes to the latest version and try again")
         if body.get("spec", {}).keys() == {"taints"}:
             self.set_taints(*(body["spec"]["taints"] or ()))
             return self._get(request, None)
         if body.keys() != {"metadata"} or body["metadata"].keys() != {"labels"}:
-            return refusal(403, "nodes is forbidden: this stand-in lets nobody change more than labels and taints")
+            return rejection(403, "nodes is forbidden: this stand-in lets nobody change more than labels and taints")
         labels = {name: value for name, value in {**self.labels, **body["metadata"]["labels"]}.items() if value is not None}
-        if refused := [name for name, value in labels.items() if not (_NAME.match(name) and _VALUE.match(value))]:
-            return refusal(422, f"Node is invalid: metadata.labels: Invalid value: {', '.join(refused)}")
+        if rejected := [name for name, value in labels.items() if not (_NAME.match(name) and _VALUE.match(value))]:
+            return rejection(422, f"Node is invalid: metadata.labels: Invalid value: {', '.join(rejected)}")
         self.labels = labels
         return self._get(request, None)

@@ -46,24 +46,24 @@ class EventStore:
     def _create(self, request: web.Request, body: Any) -> web.Response:
         namespace = request.match_info["namespace"]
         if namespace in self.missing_namespaces:
-            return refusal(404, f'namespaces "{namespace}" not found')
-        if refused := _event_rejections(namespace, body):
-            return refusal(422, f"Event is invalid: {'; '.join(refused)}")
+            return rejection(404, f'namespaces "{namespace}" not found')
+        if rejected := _event_rejections(namespace, body):
+            return rejection(422, f"Event is invalid: {'; '.join(rejected)}")
         key = namespace, body["metadata"]["name"]
         if key in self.stored:
-            return refusal(409, f'events "{key[1]}" already exists')
+            return rejection(409, f'events "{key[1]}" already exists')
         self.stored[key] = body
         return web.json_response(body, status=201)
 
     def _patch(self, request: web.Request, body: Any) -> web.Response:
         if request.headers["Content-Type"] != "application/merge-patch+json":
-            return refusal(415, "the body of the request was in an unknown format")
+            return rejection(415, "the body of the request was in an unknown format")
         key = request.match_info["namespace"], request.match_info["name"]
         if key not in self.stored:
-            return refusal(404, f'events "{key[1]}" not found')
+            return rejection(404, f'events "{key[1]}" not found')
         patched = {**self.stored[key], **body}
-        if refused := _event_rejections(key[0], patched):
-            return refusal(422, f"Event is invalid: {'; '.join(refused)}")
+        if rejected := _event_rejections(key[0], patched):
+            return rejection(422, f"Event is invalid: {'; '.join(rejected)}")
         self.stored[key] = patched
         return web.json_response(patched)
 
@@ -71,26 +71,26 @@ class EventStore:
 class ObjectStore:
     """Objects of one kind by namespace and name, to be read one by one. `is_served` False: the API group is not there.
 
-    `resource` is what the kind is called in a denial, `refusals` say why an API server would not have an object.
+    `resource` is what the kind is called in a denial, `rejections` say why an API server would not have an object.
     """
 
     def __init__(
-        self, path: str, *, kind: str, resource: str, refusals: Callable[[dict[str, Any]], list[str]] = lambda _: []
+        self, path: str, *, kind: str, resource: str, rejections: Callable[[dict[str, Any]], list[str]] = lambda _: []
     ) -> None:
         self.stored: dict[tuple[str, str], dict[str, Any]] = {}
         self.is_served = True
         self._path = path
         self._kind = kind
         self._resource = resource
-        self._refusals = refusals
+        self._rejections = rejections
 
     def routes(self) -> Iterator[Route]:
         yield f"get {self._kind}", "GET", self._path, self._get
         yield f"list {self._kind}s of a namespace", "GET", self._path.removesuffix("/{name}"), self._list
 
     def put(self, document: dict[str, Any]) -> None:
-        if refused := self._refusals(document):
-            raise ValueError(f"{self._kind} is invalid: {'; '.join(refused)}")
+        if rejected := self._rejections(document):
+            raise ValueError(f"{self._kind} is invalid: {'; '.join(rejected)}")
         about = document["metadata"]
         self.stored[about["namespace"], about["name"]] = document
 
@@ -100,7 +100,7 @@ class ObjectStore:
             return web.Response(status=404, text="404 page not found\n")
         found = self.stored.get((namespace, name))
         if found is None:
-            return refusal(404, f'{self._resource} "{name}" not found')
+            return rejection(404, f'{self._resource} "{name}" not found')
         return web.json_response(found)
 
     def _list(self, request: web.Request, _: Any) -> web.Response:
@@ -111,10 +111,10 @@ class ObjectStore:
 
 
 def pod_store() -> ObjectStore:
-    return ObjectStore(POD, kind="pod", resource="pods", refusals=pod_rules.refusals)
+    return ObjectStore(POD, kind="pod", resource="pods", rejections=pod_rules.rejections)
 
 
-def refusal(code: int, message: str) -> web.Response:
+def rejection(code: int, message: str) -> web.Response:
     """The Status object with which an API server says no."""
     return web.json_response({"kind": "Status", "apiVersion": "v1", "code": code, "message": message}, status=code)
 

@@ -13,7 +13,7 @@ _LABEL = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\Z")
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\Z")
 
 
-def refusals(pod: dict[str, Any]) -> list[str]:
+def rejections(pod: dict[str, Any]) -> list[str]:
     """Returns the reasons why an API server rejects this pod, or an empty list."""
     spec, metadata = pod["spec"], pod["metadata"]
     containers = [(f"spec.{field}[{i}]", c) for field in ("initContainers", "containers") for i, c in _numbered(spec, field)]

@@ -20,9 +20,9 @@ from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.api import slice_rules
 from vgpu_testkit.api.claim_status import PROTOBUF, ClaimStore
 from vgpu_testkit.api.nodes import NodeStore
-from vgpu_testkit.api.objects import EventStore, Route, pod_store, refusal, too_many_requests
+from vgpu_testkit.api.objects import EventStore, Route, pod_store, rejection, too_many_requests
 from vgpu_testkit.api.slice_gates import Gates
-from vgpu_testkit.api.store import Refused, Store, Target, bookmark, parse_target
+from vgpu_testkit.api.store import StatusError, Store, Target, bookmark, parse_target
 
 SLICES = "/apis/resource.k8s.io/v1/resourceslices"
 _RESOURCE = "resourceslices"
@@ -135,8 +135,8 @@ class ApiServer:
             named = "rehearse" if request.query.get("dryRun") == "All" else verb
             try:
                 response = self._fault(named, request) or answer(request, body)
-            except Refused as refused:
-                response = web.json_response(refused.status, status=refused.code)
+            except StatusError as rejected:
+                response = web.json_response(rejected.status, status=rejected.code)
             self.requests.append(Request(verb=named, path=request.path, status=response.status))
             return response
 
@@ -151,7 +151,7 @@ class ApiServer:
             assert request.transport is not None
             request.transport.abort()
             status = 503
-        return too_many_requests() if status == 429 else refusal(status, "an error that the test wanted")
+        return too_many_requests() if status == 429 else rejection(status, "an error that the test wanted")
 
     def _get_version(self, _: web.Request, __: Any) -> web.Response:
         major, minor, patch = self.gates.release
@@ -167,11 +167,11 @@ class ApiServer:
 
     def _written(self, body: dict[str, Any], old: dict[str, Any] | None, *, is_rehearsal: bool = False) -> web.Response:
         kept = self.gates.kept(body, old)
-        refused = slice_rules.refusals(kept, release=self.gates.release)
+        rejected = slice_rules.rejections(kept, release=self.gates.release)
         if old is not None:
-            refused += slice_rules.immutable_refusals(old, kept)
-        if refused:
-            return refusal(422, f"ResourceSlice is invalid: {'; '.join(refused[:3])}")
+            rejected += slice_rules.immutable_rejections(old, kept)
+        if rejected:
+            return rejection(422, f"ResourceSlice is invalid: {'; '.join(rejected[:3])}")
         status = 201 if old is None else 200
         if is_rehearsal:
             return web.json_response(slice_rules.as_stored(kept), status=status)

@@ -22,7 +22,7 @@ _LABEL_VALUE = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?\Z")
 _QUANTITY = re.compile(r"(\d+)(Ki|Mi|Gi|Ti|k|M|G|)\Z")
 
 
-def refusals(slice_: dict[str, Any], *, release: tuple[int, ...]) -> list[str]:
+def rejections(slice_: dict[str, Any], *, release: tuple[int, ...]) -> list[str]:
     """Why an API server of this release finds the slice invalid, a sentence each; none when it is valid."""
     spec = slice_["spec"]
     pool = spec.get("pool", {})
@@ -51,7 +51,7 @@ def refusals(slice_: dict[str, Any], *, release: tuple[int, ...]) -> list[str]:
     ]
 
 
-def immutable_refusals(old: dict[str, Any], new: dict[str, Any]) -> list[str]:
+def immutable_rejections(old: dict[str, Any], new: dict[str, Any]) -> list[str]:
     """Returns the reasons why an API server rejects this update of a slice."""
     fixed = (("driver",), ("nodeName",), ("pool", "name"))
     return [f"spec.{'.'.join(path)}: field is immutable" for path in fixed if _at(old["spec"], path) != _at(new["spec"], path)]

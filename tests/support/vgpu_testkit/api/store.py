@@ -28,7 +28,7 @@ _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
 _SUFFIX_CHARACTERS, _MAX_PREFIX = "bcdfghjklmnpqrstvwxz2456789", 58  # as in names.SimpleNameGenerator
 
 
-class Refused(Exception):
+class StatusError(Exception):
     """Raised for a request that an API server rejects. Has its Status object."""
 
     def __init__(self, code: int, reason: str, message: str, **metadata: str) -> None:
@@ -52,14 +52,14 @@ class Target(NamedTuple):
 
 
 def parse_target(path: str, query: Mapping[str, str]) -> Target:
-    """Raises `Refused` for a path that names no resource, and for a selector that the resource does not support."""
+    """Raises `StatusError` for a path that names no resource, and for a selector that the resource does not support."""
     if not (found := _PATH.fullmatch(path)):
-        raise Refused(404, "NotFound", "the server could not find the requested resource")
+        raise StatusError(404, "NotFound", "the server could not find the requested resource")
     group, namespace, resource, name = (part or "" for part in found.groups())
     try:
         return Target(group, resource, namespace, name, query, parse_selectors(resource, namespace, query))
     except InvalidSelector as exc:
-        raise Refused(400, "BadRequest", str(exc)) from exc
+        raise StatusError(400, "BadRequest", str(exc)) from exc
 
 
 class Store:
@@ -109,7 +109,7 @@ class Store:
 
     def get(self, target: Target) -> Object:
         if (found := self.find(target.resource, target.namespace, target.name)) is None:
-            raise Refused(404, "NotFound", f"{target.describe(target.name)} not found")
+            raise StatusError(404, "NotFound", f"{target.describe(target.name)} not found")
         return found
 
     def admit_create(self, target: Target, body: Object) -> Object:
@@ -118,22 +118,22 @@ class Store:
         if not metadata.get("name") and metadata.get("generateName"):
             metadata["name"] = metadata["generateName"][:_MAX_PREFIX] + "".join(random.choices(_SUFFIX_CHARACTERS, k=5))
         if not _NAME.fullmatch(name := metadata.get("name", "")):
-            raise Refused(422, "Invalid", f"metadata.name: Invalid value: {name}")
+            raise StatusError(422, "Invalid", f"metadata.name: Invalid value: {name}")
         if self.find(target.resource, target.namespace, name):
-            raise Refused(409, "AlreadyExists", f"{target.describe(name)} already exists")
+            raise StatusError(409, "AlreadyExists", f"{target.describe(name)} already exists")
         if metadata.get("resourceVersion"):
-            raise Refused(400, "BadRequest", "resourceVersion should not be set on objects to be created")
+            raise StatusError(400, "BadRequest", "resourceVersion should not be set on objects to be created")
         return {**body, "metadata": metadata}
 
     def admit_update(self, target: Target, body: Object) -> Object:
         """Returns the object to store. It must have the current version, because our clients must never overwrite blindly."""
         current, metadata = self.get(target)["metadata"], _metadata_for(target, body)
         if metadata.get("name") != target.name:
-            raise Refused(400, "BadRequest", "the name of the object does not match the name on the URL")
+            raise StatusError(400, "BadRequest", "the name of the object does not match the name on the URL")
         _check_precondition("uid", metadata, current)
         if metadata.get("resourceVersion") != current["resourceVersion"]:
             message = "the object has been modified; please apply your changes to the latest version and try again"
-            raise Refused(409, "Conflict", message)
+            raise StatusError(409, "Conflict", message)
         return {**body, "metadata": metadata}
 
     def delete(self, target: Target, options: Object | None) -> Object:
@@ -150,7 +150,7 @@ class Store:
         start, is_renewed = json.loads(base64.b64decode(query["continue"])) if query.get("continue") else (0, True)
         if has_expired and not is_renewed:
             renewed = _encode_token(start, is_renewed=True)
-            raise Refused(410, "Expired", "The provided continue parameter is too old", **{"continue": renewed})
+            raise StatusError(410, "Expired", "The provided continue parameter is too old", **{"continue": renewed})
         selected = list(filter(target.selects, self.objects(target.resource)))
         end = start + (int(query.get("limit", 0)) or len(selected))
         metadata: Object = {"resourceVersion": str(self.version)}
@@ -166,7 +166,7 @@ class Store:
         if version >= self._oldest_version:
             return None
         message = f"too old resource version: {version} ({self._oldest_version})"
-        return {"type": "ERROR", "object": Refused(410, "Expired", message).status}
+        return {"type": "ERROR", "object": StatusError(410, "Expired", message).status}
 
     def event(self, target: Target, version: int) -> Object | None:
         """Returns the event of the change that got this version, unless the watch does not select it.
@@ -192,14 +192,16 @@ def _metadata_for(target: Target, body: Object) -> Object:
     if not target.namespace:
         return dict(body["metadata"])
     if (body["metadata"].get("namespace") or target.namespace) != target.namespace:
-        raise Refused(400, "BadRequest", "the namespace of the provided object does not match the namespace sent on the request")
+        raise StatusError(
+            400, "BadRequest", "the namespace of the provided object does not match the namespace sent on the request"
+        )
     return {**body["metadata"], "namespace": target.namespace}
 
 
 def _check_precondition(field: str, wanted: Object, current: Object) -> None:
     if wanted.get(field) not in (None, current[field]):
         message = f"Precondition failed: {field} in precondition: {wanted[field]}, in object: {current[field]}"
-        raise Refused(409, "Conflict", message)
+        raise StatusError(409, "Conflict", message)
 
 
 def _encode_token(start: int, *, is_renewed: bool) -> str:

@@ -19,7 +19,7 @@ from threading import Condition
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
-from vgpu_testkit.api.store import Refused as Refused
+from vgpu_testkit.api.store import StatusError as StatusError
 from vgpu_testkit.api.store import Store, Target, bookmark, parse_target
 
 Object = dict[str, Any]
@@ -49,7 +49,7 @@ class ApiServer:
 
     def __init__(self, known: Object) -> None:
         self._known = known
-        self._refusals = known.get("busy", 0)
+        self._rejections = known.get("busy", 0)
         self._changed = Condition()
         self._store = _ListStore(known)
         self._drops = 0
@@ -76,7 +76,7 @@ class ApiServer:
         """Returns the lines of a watch."""
         target = _target_of(path)
         if (resource := target.resource) in self._known.get("unwatchable", ()) or not self._may_see(resource, target.namespace):
-            raise Refused(403, "Forbidden", f'{resource} is forbidden: User "jane" cannot watch resource "{resource}"')
+            raise StatusError(403, "Forbidden", f'{resource} is forbidden: User "jane" cannot watch resource "{resource}"')
         return self._events(target, self._drops)
 
     def _events(self, target: Target, drops: int) -> Iterator[bytes]:
@@ -103,11 +103,11 @@ class ApiServer:
         url = urlsplit(path)
         found = self._known.get("answers", {}).get(url.path)
         try:
-            if self._refusals:
-                self._refusals -= 1
-                raise Refused(429, "TooManyRequests", "the server has received too many requests; please try again later")
+            if self._rejections:
+                self._rejections -= 1
+                raise StatusError(429, "TooManyRequests", "the server has received too many requests; please try again later")
             return self._given(found, url.path) if found is not None else (200, _encode(self._read(path)))
-        except Refused as rejected:
+        except StatusError as rejected:
             return rejected.code, _encode(rejected.status)
 
     def compressed(self, path: str) -> tuple[int, bytes, bool]:
@@ -122,9 +122,9 @@ class ApiServer:
     def _given(self, found: Any, path: str) -> tuple[int, bytes]:
         """An answer that the document has. With "text" it is that of a program behind the pod proxy."""
         if "/proxy/" in path and not self._may_see("pods", "vgpu-manager"):
-            raise Refused(403, "Forbidden", 'pods "x" is forbidden: User "jane" cannot get resource "pods/proxy"')
+            raise StatusError(403, "Forbidden", 'pods "x" is forbidden: User "jane" cannot get resource "pods/proxy"')
         if isinstance(found, dict) and found.get("kind") == "Status":
-            raise Refused(found["code"], found["reason"], found["message"])
+            raise StatusError(found["code"], found["reason"], found["message"])
         if isinstance(found, dict) and "text" in found:
             return found["status"], found["text"].encode()
         return 200, _encode(found)
@@ -132,16 +132,16 @@ class ApiServer:
     def _read(self, path: str) -> Object:
         parts = urlsplit(path).path.strip("/").split("/")
         if parts[0] not in ("api", "apis"):
-            raise Refused(404, "NotFound", "the server could not find the requested resource")
+            raise StatusError(404, "NotFound", "the server could not find the requested resource")
         group, parts = ("", parts[1:]) if parts[0] == "api" else (parts[1], parts[2:])
         if not parts:
             return {"kind": "APIGroup", "preferredVersion": {"version": _VERSIONS[group]}}
         if parts[0] != _VERSIONS.get(group, "v1"):
-            raise Refused(404, "NotFound", "the server could not find the requested resource")
+            raise StatusError(404, "NotFound", "the server could not find the requested resource")
         target = _target_of(path)
         if not self._may_see(resource := target.resource, target.namespace):
             where = f'in the namespace "{target.namespace}"' if target.namespace else "at the cluster scope"
-            raise Refused(403, "Forbidden", f'{resource} is forbidden: User "jane" cannot list resource "{resource}" {where}')
+            raise StatusError(403, "Forbidden", f'{resource} is forbidden: User "jane" cannot list resource "{resource}" {where}')
         return self._store.get(target) if target.name else self._store.page(target, has_expired=bool(self._known.get("expires")))
 
     def _may_see(self, resource: str, namespace: str) -> bool:
@@ -164,7 +164,7 @@ class ApiHandler(BaseHTTPRequestHandler):
             try:
                 self._stream(self.api.watch(self.path))
                 return
-            except Refused as rejected:
+            except StatusError as rejected:
                 code, body, is_compressed = rejected.code, _encode(rejected.status), False
         elif "gzip" in self.headers.get("Accept-Encoding", ""):
             code, body, is_compressed = self.api.compressed(self.path)

@@ -7,7 +7,7 @@ import json
 from vgpu_kube.budgets import Amount, GpuBudget
 from vgpu_kubectl.model.amounts import quantity
 from vgpu_state.usage import ContainerUsage, DeviceUsage, NodeUsage, encode_usage
-from vgpu_testkit.kubectl.api_server import Object, Refused
+from vgpu_testkit.kubectl.api_server import Object, StatusError
 from vgpu_testkit.kubectl.documents import CLASSES, claim, our_pod, share_device, slice_of
 from vgpu_testkit.kubectl.program import proxied
 from vgpu_testkit.kubectl.resizing import UID, WritableApi, notebook
@@ -70,15 +70,15 @@ class CrowdedGpu(WritableApi):
 
     def _admit(self, new: Object) -> None:
         if new["kind"] == "ResourceClaim":
-            if refusals := explain_over_budget(_amount(_requested(new)), self.budget, self._allocated("default")):
-                status = json.loads(encode_response("", AdmissionResponse(refusals=refusals)))["response"]["status"]
+            if rejections := explain_over_budget(_amount(_requested(new)), self.budget, self._allocated("default")):
+                status = json.loads(encode_response("", AdmissionResponse(refusals=rejections)))["response"]["status"]
                 text = "in other words" if self.has_causes else status["message"]
-                denial = Refused(403, "Forbidden", f'admission webhook "memory-budget" denied the request: {text}')
+                denial = StatusError(403, "Forbidden", f'admission webhook "memory-budget" denied the request: {text}')
                 denial.status |= {"details": status["details"]} if self.has_causes else {}
                 raise denial
         elif (used := self.companions + 1) >= self.pod_quota:
             amounts = f"requested: pods=1, used: pods={used}, limited: pods={self.pod_quota}"
-            raise Refused(403, "Forbidden", f'pods "{new["metadata"]["name"]}" is forbidden: exceeded quota: team, {amounts}')
+            raise StatusError(403, "Forbidden", f'pods "{new["metadata"]["name"]}" is forbidden: exceeded quota: team, {amounts}')
 
     def _schedule(self, new: Object) -> None:
         if new["kind"] != "Pod":

@@ -15,7 +15,7 @@ from socketserver import UnixStreamServer
 from threading import Thread
 
 from vgpu_kube.extension import config_entry
-from vgpu_testkit.kubectl.api_server import ApiHandler, ApiServer, Object, Refused
+from vgpu_testkit.kubectl.api_server import ApiHandler, ApiServer, Object, StatusError
 from vgpu_testkit.kubectl.documents import claim
 from vgpu_testkit.kubectl.terminal import NOTEBOOK
 
@@ -78,7 +78,7 @@ class WritableApi(ApiServer):
             return body
         found = next((document for document in self.objects(resource) if document["metadata"]["name"] == name), None)
         if found is None:
-            raise Refused(404, "NotFound", f'{resource} "{name}" not found')
+            raise StatusError(404, "NotFound", f'{resource} "{name}" not found')
         if method == "PATCH":
             found["metadata"] |= body["metadata"]
         elif name in self.held:
@@ -110,7 +110,7 @@ class _Handler(ApiHandler):
         sent = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         try:
             code, response = 200, self.api.write(self.command, self.path, sent)
-        except Refused as rejected:
+        except StatusError as rejected:
             code, response = rejected.code, rejected.status
         self.send_response(code)
         self.end_headers()

@@ -14,7 +14,7 @@ Place = tuple[int, str]  # the claim's number, the partition's name
 
 
 @dataclass(frozen=True, kw_only=True)
-class Refusal:
+class Rejection:
     """A valid rejection: its class, and texts that its message must contain."""
 
     kind: type[VgpuError]

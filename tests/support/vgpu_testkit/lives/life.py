@@ -22,7 +22,7 @@ from vgpu_state.ids import ClaimUid, ContainerName, RegisterUuid, RuntimeId
 from vgpu_testkit.dra.assigned import EAGER, shown
 from vgpu_testkit.dra.tree import DraTree
 from vgpu_testkit.lives.cases import Case, CaseClaim, CaseContainer, clashes
-from vgpu_testkit.lives.holdings import Attempt, Place, Prepared, Refusal, shared_by_partition, uuids_by_partition
+from vgpu_testkit.lives.holdings import Attempt, Place, Prepared, Rejection, shared_by_partition, uuids_by_partition
 from vgpu_testkit.lives.model import Model
 
 T = TypeVar("T")
@@ -63,7 +63,7 @@ class Life:
 
         record = self._expect(
             lambda: self.node.claims.prepare(claim.allocation, asked_at_s=self.node.now_s, assignment=assignment),
-            [Refusal(kind=PreconditionFailed, names=pair) for pair in clashing],
+            [Rejection(kind=PreconditionFailed, names=pair) for pair in clashing],
         )
 
         if record is None:
@@ -75,8 +75,8 @@ class Life:
             )
 
     def unprepare(self, claim: CaseClaim) -> None:
-        refusals = self.model.unprepare_refusals(claim)
-        if self._expect(lambda: _done(self.node.claims.unprepare, claim.uid), refusals):
+        rejections = self.model.unprepare_rejections(claim)
+        if self._expect(lambda: _done(self.node.claims.unprepare, claim.uid), rejections):
             self.model.unprepared(claim)
 
     # Containers
@@ -101,9 +101,9 @@ class Life:
 
     def ensure(self, attempt: Attempt) -> bool:
         """Calls EnsurePartition, for the first time, again, or late. Returns whether it succeeded."""
-        refusals = self.model.ensure_refusals(attempt, session=self.session)
+        rejections = self.model.ensure_rejections(attempt, session=self.session)
         facts = self.facts[attempt.runtime_id]
-        answer = self._expect(lambda: self.node.partitions.ensure(facts, session=self.session), refusals)
+        answer = self._expect(lambda: self.node.partitions.ensure(facts, session=self.session), rejections)
         if answer is None:
             return False
         self.model.ensured(attempt, session=self.session)
@@ -130,12 +130,12 @@ class Life:
         """Reports the start as a nri-plugin does that also sends the container's facts. Returns whether it succeeded."""
         facts, session = self.facts[attempt.runtime_id], self.session
         if self.model.home_of(attempt) is None and self.model.may_be_adopted(attempt):
-            refusals = self.model.ensure_refusals(attempt, session=session)
-            if self._expect(lambda: _done(self.node.synchronization.adopt, facts, session), refusals) is None:
+            rejections = self.model.ensure_rejections(attempt, session=session)
+            if self._expect(lambda: _done(self.node.synchronization.adopt, facts, session), rejections) is None:
                 return False
             self.model.ensured(attempt, session=session)
-        refusals = self.model.start_refusals(attempt)
-        started = self._expect(lambda: self.node.partitions.record_start(facts.runtime_id, self._pid(attempt)), refusals)
+        rejections = self.model.start_rejections(attempt)
+        started = self._expect(lambda: self.node.partitions.record_start(facts.runtime_id, self._pid(attempt)), rejections)
         if started is None:
             return False
         self.model.started(attempt)
@@ -143,8 +143,8 @@ class Life:
 
     def register(self, attempt: Attempt, *, says: str) -> None:
         """Registers the container with its own UUID. `says` is the name that the container gives, or ""."""
-        refusals = self.model.bind_refusals(attempt, says=says)
-        if self._expect(lambda: self._bind(attempt, self.uuids[attempt.runtime_id], says), refusals):
+        rejections = self.model.bind_rejections(attempt, says=says)
+        if self._expect(lambda: self._bind(attempt, self.uuids[attempt.runtime_id], says), rejections):
             self.model.registered(attempt, says=says)
 
     def register_as_another(self, attempt: Attempt, uuid: RegisterUuid) -> None:
@@ -194,7 +194,7 @@ class Life:
         for attempt in present:
             if self.model.home_of(attempt) is None and not (self.model.may_be_adopted(attempt) and self._adopt(attempt)):
                 unbound.add(attempt.runtime_id)
-        for attempt in [a for a in present if a.runs and a.runtime_id not in unbound and not self.model.start_refusals(a)]:
+        for attempt in [a for a in present if a.runs and a.runtime_id not in unbound and not self.model.start_rejections(a)]:
             self.model.started(attempt)
         assert set(found.released) == {a.runtime_id for a in gone}
         assert set(found.unbound) == {a.runtime_id for a in present if a.runs and a.runtime_id in unbound}
@@ -240,7 +240,7 @@ class Life:
 
     def _adopt(self, attempt: Attempt) -> bool:
         """Notes whether a container that was never reported gets a binding when NRI reports it."""
-        is_bound = not self.model.ensure_refusals(attempt, session=self.session)
+        is_bound = not self.model.ensure_rejections(attempt, session=self.session)
         if is_bound:
             self.model.ensured(attempt, session=self.session)
         return is_bound
@@ -266,14 +266,14 @@ class Life:
         )
         return self.node.eager_bindings.bind(uuid, who)
 
-    def _expect(self, act: Callable[[], T], refusals: Sequence[Refusal]) -> T | None:
-        """The result of `act`. With `refusals` it must raise one of them and change nothing on disk; the result is then None."""
-        if not refusals:
+    def _expect(self, act: Callable[[], T], rejections: Sequence[Rejection]) -> T | None:
+        """Returns the result of `act`. With `rejections` it must raise one and change nothing on disk; that returns None."""
+        if not rejections:
             return act()
         before = self.node.snapshot()
-        with pytest.raises(VgpuError) as refusal:
+        with pytest.raises(VgpuError) as rejection:
             act()
-        assert any(right.fits(refusal.value) for right in refusals), f"{refusal.value!r}; right were {refusals}"
+        assert any(right.fits(rejection.value) for right in rejections), f"{rejection.value!r}; right were {rejections}"
         assert self.node.snapshot() == before
         return None
 

@@ -12,7 +12,7 @@ from vgpu_dra.claims.prepared import StillInUse
 from vgpu_state.errors import NotReady, PermissionRefused, PreconditionFailed, Superseded
 from vgpu_testkit.dra.assigned import EAGER, LAZY
 from vgpu_testkit.lives.cases import Case, CaseClaim, CaseContainer
-from vgpu_testkit.lives.holdings import Attempt, Bound, Place, Prepared, Refusal
+from vgpu_testkit.lives.holdings import Attempt, Bound, Place, Prepared, Rejection
 
 GRACE_S, REMEMBERED_S = 120.0, 600.0
 
@@ -56,16 +56,16 @@ class Model:
 
     # EnsurePartition
 
-    def ensure_refusals(self, attempt: Attempt, *, session: int) -> list[Refusal]:
+    def ensure_rejections(self, attempt: Attempt, *, session: int) -> list[Rejection]:
         """Returns the rejections that EnsurePartition may answer with. Without any, it must succeed."""
         if not self.is_current(attempt):
-            return [Refusal(kind=PermissionRefused, names=(str(attempt.of),))]
+            return [Rejection(kind=PermissionRefused, names=(str(attempt.of),))]
         if (names := self._misfits(attempt)) is not None:
-            return [Refusal(kind=PreconditionFailed, names=(str(attempt.of), *names))]
+            return [Rejection(kind=PreconditionFailed, names=(str(attempt.of), *names))]
         if self._was_released(attempt):
-            return [Refusal(kind=Superseded)]
+            return [Rejection(kind=Superseded)]
         if (home := self.home_of(attempt)) is not None:
-            return [Refusal(kind=Superseded)] if home[1].is_stopped else []
+            return [Rejection(kind=Superseded)] if home[1].is_stopped else []
         return self._conflicts(attempt, may_evict=session == self.session != 0)
 
     def _misfits(self, attempt: Attempt) -> list[str] | None:
@@ -78,11 +78,11 @@ class Model:
             return [str(claims[0].ref)]
         return None
 
-    def _conflicts(self, attempt: Attempt, *, may_evict: bool) -> list[Refusal]:
+    def _conflicts(self, attempt: Attempt, *, may_evict: bool) -> list[Rejection]:
         others, who = [other for _, other in self._in_the_way(attempt)], str(attempt.of)
-        live = [Refusal(kind=PreconditionFailed, names=(who, other.who)) for other in others if self.is_live(other)]
+        live = [Rejection(kind=PreconditionFailed, names=(who, other.who)) for other in others if self.is_live(other)]
         if not may_evict and len(live) < len(others):
-            live.append(Refusal(kind=NotReady, names=(who,)))
+            live.append(Rejection(kind=NotReady, names=(who,)))
         return live
 
     def ensured(self, attempt: Attempt, *, session: int) -> None:
@@ -128,11 +128,11 @@ class Model:
 
     # RecordStart
 
-    def start_refusals(self, attempt: Attempt) -> list[Refusal]:
+    def start_rejections(self, attempt: Attempt) -> list[Rejection]:
         home = self.home_of(attempt)
         if home is None:
-            return [Refusal(kind=PermissionRefused)]
-        return [Refusal(kind=Superseded)] if home[1].is_stopped else []
+            return [Rejection(kind=PermissionRefused)]
+        return [Rejection(kind=Superseded)] if home[1].is_stopped else []
 
     def started(self, attempt: Attempt) -> None:
         for place in self.all_of(attempt):
@@ -140,25 +140,25 @@ class Model:
 
     # BindPartition
 
-    def bind_refusals(self, attempt: Attempt, *, says: str) -> list[Refusal]:
+    def bind_rejections(self, attempt: Attempt, *, says: str) -> list[Rejection]:
         """Returns the rejections that a registration with the container's own UUID may get."""
         if not self.is_current(attempt):
-            return [Refusal(kind=PermissionRefused)]
+            return [Rejection(kind=PermissionRefused)]
         place = self.eager_place(attempt)
         holder = self.bound.get(place)
         if holder is not None and holder.attempt is attempt and (holder.is_stopped or holder.is_started):
-            return [Refusal(kind=Superseded)] if holder.is_stopped else []
+            return [Rejection(kind=Superseded)] if holder.is_stopped else []
         if attempt.of not in self.prepared[place[0]].shared[place[1]].containers:
-            return [Refusal(kind=PermissionRefused, names=(attempt.of.pod.uid, attempt.runtime_id[:12]))]
+            return [Rejection(kind=PermissionRefused, names=(attempt.of.pod.uid, attempt.runtime_id[:12]))]
         if self._was_released(attempt):
-            return [Refusal(kind=Superseded)]
+            return [Rejection(kind=Superseded)]
         if holder is None or holder.attempt is attempt:
             return []
         newcomer = self._named(attempt, says)
         if newcomer == holder.who:  # its earlier attempt
-            earlier = Refusal(kind=NotReady, names=(newcomer, holder.attempt.runtime_id[:12]))
+            earlier = Rejection(kind=NotReady, names=(newcomer, holder.attempt.runtime_id[:12]))
             return [earlier] if holder.attempt.runs else []
-        return [Refusal(kind=PreconditionFailed, names=(newcomer, holder.who))] if self.is_live(holder) else []
+        return [Rejection(kind=PreconditionFailed, names=(newcomer, holder.who))] if self.is_live(holder) else []
 
     def registered(self, attempt: Attempt, *, says: str) -> None:
         place = self.eager_place(attempt)
@@ -197,8 +197,8 @@ class Model:
         for place in [p for p in self.bound if p[0] == claim.number]:
             self._forget(place)
 
-    def unprepare_refusals(self, claim: CaseClaim) -> list[Refusal]:
-        return [Refusal(kind=StillInUse, names=(claim.uid,))] if self._is_used(claim) else []
+    def unprepare_rejections(self, claim: CaseClaim) -> list[Rejection]:
+        return [Rejection(kind=StillInUse, names=(claim.uid,))] if self._is_used(claim) else []
 
     def restarted(self) -> None:
         """Notes that dra-plugin was restarted. It knows what is on disk, and has forgotten the released ids."""

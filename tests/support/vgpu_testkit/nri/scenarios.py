@@ -133,7 +133,7 @@ async def vgpu(stage: Stage) -> tuple[Chunk, ...]:
     return plugin.chunks
 
 
-async def refused_create(stage: Stage) -> tuple[Chunk, ...]:
+async def rejected_create(stage: Stage) -> tuple[Chunk, ...]:
     """CreateContainer is answered with an error; the runtime then stops and removes what it never had."""
     rejection = Response(code=9, message=f"request gpu of claim {CLAIM_UID} is held by another container")
     async with stage.plugin(CreateContainer=rejection) as plugin:
@@ -143,7 +143,7 @@ async def refused_create(stage: Stage) -> tuple[Chunk, ...]:
     return plugin.chunks
 
 
-async def refused_start(stage: Stage) -> tuple[Chunk, ...]:
+async def rejected_start(stage: Stage) -> tuple[Chunk, ...]:
     """START_CONTAINER is answered with an error; the container is then removed."""
     rejection = Response(code=9, message="a volume lies on /etc/vgpu-manager/config")
     adjusted = Response(payload=_adjustment(stage))
@@ -161,8 +161,8 @@ SCENARIOS: Mapping[str, Callable[[Stage], Awaitable[tuple[Chunk, ...]]]] = {
     "foreign": foreign,
     "all-events": all_events,
     "vgpu": vgpu,
-    "refused-create": refused_create,
-    "refused-start": refused_start,
+    "refused-create": rejected_create,
+    "refused-start": rejected_start,
 }
 
 

@@ -45,7 +45,7 @@ class PreparedPartition:
 
 @dataclass(slots=True)
 class DraStandIn(RegistrationsBase):
-    """Records its requests. Writes bindings and PID lists, or fails with `refusal`. For the claims of `busy_with` it is
+    """Records its requests. Writes bindings and PID lists, or fails with `rejection`. For the claims of `busy_with` it is
     unavailable. Without `looks_itself` it is of a version that writes the list that it is sent. `own_pids` are the PIDs that
     processes have in their containers, by host PID: it lists them too.
     """
@@ -54,7 +54,7 @@ class DraStandIn(RegistrationsBase):
     requests: list[RecordPidsRequest] = field(default_factory=list)
     binds: list[BindPartitionRequest] = field(default_factory=list)
     prepared: dict[str, PreparedPartition] = field(default_factory=dict)
-    refusal: GRPCError | None = None
+    rejection: GRPCError | None = None
     busy_with: Collection[ClaimUid] = ()
     looks_itself: bool = True
     gpu_users: Collection[int] = ()
@@ -69,8 +69,8 @@ class DraStandIn(RegistrationsBase):
     async def record_pids(self, record_pids_request: RecordPidsRequest) -> RecordPidsResponse:
         self.requests.append(record_pids_request)
         request = record_pids_request
-        if self.refusal is not None:
-            raise self.refusal
+        if self.rejection is not None:
+            raise self.rejection
         uid, name = ids.parse_claim_uid(request.claim_uid), ids.parse_partition_name(request.partition)
         if uid in self.busy_with:
             raise GRPCError(Status.UNAVAILABLE, "another operation on the claim is under way")
@@ -81,8 +81,8 @@ class DraStandIn(RegistrationsBase):
 
     async def bind_partition(self, bind_partition_request: BindPartitionRequest) -> BindPartitionResponse:
         self.binds.append(bind_partition_request)
-        if self.refusal is not None:
-            raise self.refusal
+        if self.rejection is not None:
+            raise self.rejection
         request = bind_partition_request
         uuid, runtime_id = ids.parse_register_uuid(request.register_uuid), ids.parse_runtime_id(request.runtime_id)
         pod_uid = ids.parse_pod_uid(request.pod_uid)

@@ -33,7 +33,7 @@ def adjustment(**fields: object) -> Response:
     return Response(payload=nri.CreateContainerResponse(adjust=adjust).SerializeToString())
 
 
-def refusal(code: Status, message: str) -> Response:
+def rejection(code: Status, message: str) -> Response:
     """Returns the response that rejects a call."""
     return Response(code=code.value, message=message)
 

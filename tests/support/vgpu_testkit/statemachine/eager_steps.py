@@ -12,7 +12,7 @@ from vgpu_simulator.node.manifests import Manifest
 from vgpu_simulator.nri.plugin_link import PluginRefused
 from vgpu_state import container_abi
 from vgpu_testkit.node import claims
-from vgpu_testkit.statemachine.light_node import KubeletWasRefused
+from vgpu_testkit.statemachine.light_node import KubeletCallFailed
 from vgpu_testkit.statemachine.model import Place, Status, Tracked
 from vgpu_testkit.statemachine.steps import Steps
 
@@ -36,7 +36,7 @@ class EagerSteps(Steps):
         before = self._stage.stamps()
         claims.reserve(claim, places, self._node.claims)
         with pytest.raises(
-            KubeletWasRefused, match=r"without NRI its partitions are created at Prepare|can run concurrently and share"
+            KubeletCallFailed, match=r"without NRI its partitions are created at Prepare|can run concurrently and share"
         ):
             await self._node.prepare(claim)
         self._tally["prepare refused, shared"] += 1

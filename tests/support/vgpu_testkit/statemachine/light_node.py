@@ -43,7 +43,7 @@ _REMEMBERED_CALLS = 200  # by dra-plugin
 _T = TypeVar("_T")
 
 
-class KubeletWasRefused(Exception):
+class KubeletCallFailed(Exception):
     """Raised when dra-plugin answers a claim with an error."""
 
 
@@ -190,13 +190,13 @@ class LightNode:
         """The devices of a claim.
 
         Raises:
-            KubeletWasRefused: the answer is an error.
+            KubeletCallFailed: the answer is an error.
             ConnectionBroke: there is no answer.
         """
         request = dra_v1.NodePrepareResourcesRequest(claims=[_dra_claim(claim)])
         answer = await self._ask_dra(lambda stub: stub.node_prepare_resources(request, timeout=PATIENCE_S))
         if error := answer.claims[claim.uid].error:
-            raise KubeletWasRefused(error)
+            raise KubeletCallFailed(error)
         return list(answer.claims[claim.uid].devices)
 
     async def unprepare(self, claim: Manifest) -> None:
@@ -204,7 +204,7 @@ class LightNode:
         request = dra_v1.NodeUnprepareResourcesRequest(claims=[_dra_claim(claim)])
         answer = await self._ask_dra(lambda stub: stub.node_unprepare_resources(request, timeout=PATIENCE_S))
         if error := answer.claims[claim.uid].error:
-            raise KubeletWasRefused(error)
+            raise KubeletCallFailed(error)
 
     async def register(self, **words: str) -> None:
         """Registers as a workload's client does. The caller is this very process; the fake host shows it in a container.

@@ -9,7 +9,7 @@ from vgpu_state.objects.extensions import ExtensionState
 from vgpu_testkit.dra.calls import ConnectionBroke
 from vgpu_testkit.dra.extensions import HOTPLUG, extension
 from vgpu_testkit.statemachine.eager_steps import EagerSteps
-from vgpu_testkit.statemachine.light_node import KubeletWasRefused
+from vgpu_testkit.statemachine.light_node import KubeletCallFailed
 from vgpu_testkit.statemachine.model import Place, Status, Tracked
 from vgpu_testkit.statemachine.sizes import Extension
 
@@ -93,7 +93,7 @@ class ResizeSteps(EagerSteps):
             assert self._stage.victim is self._node.dra
             self._tally["extension call interrupted"] += 1
             return False
-        except KubeletWasRefused as exc:
+        except KubeletCallFailed as exc:
             error = str(exc)
         assert expected in error if expected else not error, f"expected {expected or 'success'}, got {error or 'success'}"
         return True

@@ -29,7 +29,7 @@ from vgpu_testkit.dra.extensions import HOTPLUG, UNPRIVILEGED
 from vgpu_testkit.faults.trees import Stamp
 from vgpu_testkit.node import claims
 from vgpu_testkit.statemachine import model
-from vgpu_testkit.statemachine.light_node import KubeletWasRefused
+from vgpu_testkit.statemachine.light_node import KubeletCallFailed
 from vgpu_testkit.statemachine.light_runtime import LightContainer, MountMissing
 from vgpu_testkit.statemachine.model import Place, Status, Tracked
 from vgpu_testkit.statemachine.stage import Stage
@@ -76,7 +76,7 @@ class Steps:
             self._stage.doubtful = claim
             for added in () if running else self._stage.sizes.of_claim(claim):
                 added.may = (ExtensionState.ORPHANED,)
-        except KubeletWasRefused as exc:
+        except KubeletCallFailed as exc:
             self._tally["unprepare refused"] += 1
             _require(bool(running) and "is still running" in str(exc), f"refused to unprepare: {exc}")
             self._stage.check_unchanged(before)
@@ -97,7 +97,7 @@ class Steps:
             _require(place.claim.uid not in self._model.specs, f"prepared, and refused: {exc}")
             return None
         except PluginRefused as exc:
-            self._check_create_refusal(exc, rivals=rivals, before=before)
+            self._check_create_rejection(exc, rivals=rivals, before=before)
             if self._stage.victim is self._node.dra:
                 self._allow_replaced(place, rivals)
             return None
@@ -198,7 +198,7 @@ class Steps:
         is_as_it_was = uid in self._model.specs and tracked.preparation == self._model.preparations[uid]
         return self._node.dra.is_up and tracked.released_by == self._stage.incarnation and is_as_it_was
 
-    def _check_create_refusal(self, exc: PluginRefused, *, rivals: list[Tracked], before: dict[str, Stamp]) -> None:
+    def _check_create_rejection(self, exc: PluginRefused, *, rivals: list[Tracked], before: dict[str, Stamp]) -> None:
         if self._stage.victim is self._node.dra:
             return
         self._tally["create refused, held" if self._node.dra.is_up else "create refused, dra-plugin away"] += 1

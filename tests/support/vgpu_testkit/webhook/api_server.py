@@ -19,7 +19,7 @@ from typing import Any, Self
 
 from vgpu_daemon.waiting import is_set_within
 from vgpu_kube.connection import KubeApi
-from vgpu_testkit.api.store import Refused, Store, Target, bookmark, parse_target
+from vgpu_testkit.api.store import StatusError, Store, Target, bookmark, parse_target
 
 Object = dict[str, Any]
 
@@ -111,7 +111,7 @@ class ApiServer:
         await asyncio.sleep(0)
         try:
             response = self._respond(path, method, query_params, body)
-        except Refused as rejected:
+        except StatusError as rejected:
             response = _Response(rejected.code, rejected.status)
         response.headers = {**response.headers, "Date": format_datetime(self.now(), usegmt=True)}
         return response

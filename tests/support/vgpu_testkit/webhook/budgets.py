@@ -38,16 +38,16 @@ async def start_replica(
 
 
 class Lab:
-    """The namespace `lab`. Writes return the rejections, and are stored if there are none. `judge` decides them."""
+    """The namespace `lab`. Writes return the rejections, and are stored if there are none. `validator` decides them."""
 
-    judge: BudgetValidator
+    validator: BudgetValidator
 
     def __init__(self, bench: Bench) -> None:
         self.server = bench.server
         self.has_allocation_entries = True
 
     async def review_creation(self, document: Object, user: str = CLAIM_CONTROLLER) -> tuple[str, ...]:
-        return (await self.judge(replace(creation("resourceclaims", document), user=user))).refusals
+        return (await self.validator(replace(creation("resourceclaims", document), user=user))).refusals
 
     async def create(self, document: Object) -> tuple[str, ...]:
         rejections = await self.review_creation(document)
@@ -56,7 +56,7 @@ class Lab:
         return rejections
 
     async def review_allocation(self, document: Object, pod: str) -> tuple[str, ...]:
-        return (await self.judge(update("resourceclaims/status", document, allocated_to(document, pod)))).refusals
+        return (await self.validator(update("resourceclaims/status", document, allocated_to(document, pod)))).refusals
 
     async def allocate(self, name: str, pod: str) -> tuple[str, ...]:
         document = self.server.get("resourceclaims", name, "lab")

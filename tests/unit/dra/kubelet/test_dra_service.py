@@ -36,15 +36,15 @@ SHARE_ID = "8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01"
 class Source:
     """An API server that serves `documents`, after it has returned each name's errors."""
 
-    def __init__(self, *manifests: Manifest, **refusals: list[Exception]) -> None:
+    def __init__(self, *manifests: Manifest, **rejections: list[Exception]) -> None:
         self._documents = {manifest.name: manifest.document() for manifest in manifests}
-        self._refusals = refusals
+        self._rejections = rejections
         self.asked: list[str] = []
 
     async def fetch(self, claim: ClaimRef) -> Mapping[str, Any]:
         self.asked.append(claim.name)
-        if refusals := self._refusals.get(claim.name):
-            raise refusals.pop(0)
+        if rejections := self._rejections.get(claim.name):
+            raise rejections.pop(0)
         return self._documents[claim.name]
 
     async def check_gpus(self, allocation: Allocation) -> None:

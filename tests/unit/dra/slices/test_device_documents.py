@@ -38,7 +38,7 @@ def rejections(*devices: Any) -> list[str]:
     """What an API server says against a slice of these devices."""
     pool = {"name": "node-a", "generation": 1, "resourceSliceCount": 1}
     spec = {"driver": "manager.nvidia.com", "nodeName": "node-a", "pool": pool, "devices": list(devices)}
-    return slice_rules.refusals({"spec": spec}, release=(1, 37))
+    return slice_rules.rejections({"spec": spec}, release=(1, 37))
 
 
 def test_shares_of_a_gpu_are_one_device_with_the_names_of_upstream() -> None:

@@ -283,7 +283,7 @@ def test_every_pool_is_one_that_the_api_takes_and_the_scheduler_uses(
     contents = slices.contents(found.gpus, found.counter_sets)
     pool = {"name": "node-a", "generation": 1, "resourceSliceCount": len(contents)}
     stored: list[Any] = [{"spec": {"driver": "manager.nvidia.com", "nodeName": "node-a", "pool": pool, **c}} for c in contents]
-    assert [reason for resource_slice in stored for reason in slice_rules.refusals(resource_slice, release=(1, 37))] == []
+    assert [reason for resource_slice in stored for reason in slice_rules.rejections(resource_slice, release=(1, 37))] == []
     assert slice_rules.pool_faults(stored) == []
     # One slice for each GPU, so that what becomes of it changes one slice.
     assert len(contents) == (-(-len(inventory.gpus) // 8) if has_counters else 0) + max(len(inventory.gpus), 1)

@@ -35,7 +35,7 @@ NOTHING = Features(has_counters=False, has_taints=False, has_informing_taints=Fa
 def test_features_are_what_is_left_of_the_rehearsal(gates: Gates, expected: Features) -> None:
     asked: dict[str, Any] = dict(dry_run_slice(NodeName("node-a"), version=gates.release))
 
-    assert slice_rules.refusals(gates.kept(asked, None), release=gates.release) == []
+    assert slice_rules.rejections(gates.kept(asked, None), release=gates.release) == []
     assert derive_features(gates.release, gates.kept(asked, None)["spec"]) == expected
 
 

@@ -38,7 +38,7 @@ def counter_counts(found: devices.PublishedDevices) -> list[int]:
 def test_nothing_of_a_gpu_model_is_withheld_or_invalid(model: str) -> None:
     for gpus, rules in nodes_by_mode(model).values():
         rejections = [
-            slice_rules.refusals(resource_slice, release=(1, 37)) for resource_slice in published("node", *gpus, rules=rules)
+            slice_rules.rejections(resource_slice, release=(1, 37)) for resource_slice in published("node", *gpus, rules=rules)
         ]
 
         assert (offer(*gpus, rules=rules).withheld, [reasons for reasons in rejections if reasons]) == ((), [])

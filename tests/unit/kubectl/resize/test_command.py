@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.kubectl.api_server import Object, Refused
+from vgpu_testkit.kubectl.api_server import Object, StatusError
 from vgpu_testkit.kubectl.documents import claim, share_device, slice_of
 from vgpu_testkit.kubectl.resizing import WritableApi, extension_of_notebook, notebook, serving
 
@@ -93,7 +93,7 @@ def test_timeout_rolls_back(api: WritableApi) -> None:
 def test_denied_creation_rolls_back(api: WritableApi, kind: str) -> None:
     def deny(new: Object) -> None:
         if new["kind"] == kind:
-            raise Refused(403, "Forbidden", "exceeded quota")
+            raise StatusError(403, "Forbidden", "exceeded quota")
 
     api.on_create = deny
 

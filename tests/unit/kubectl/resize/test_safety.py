@@ -21,7 +21,7 @@ from vgpu_kubectl.features.resize import command, execution
 from vgpu_kubectl.features.resize.policy import progress
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, Rejected
-from vgpu_testkit.kubectl.api_server import Object, Refused
+from vgpu_testkit.kubectl.api_server import Object, StatusError
 from vgpu_testkit.kubectl.crowded_gpu import GIB, CrowdedGpu
 from vgpu_testkit.kubectl.documents import claim
 from vgpu_testkit.kubectl.resizing import extension_of_notebook, serving
@@ -294,7 +294,7 @@ def test_denied_deletion_rolls_a_merge_back(user: User, gpu: CrowdedGpu, monkeyp
 
     def protect(method: str, path: str, body: Object) -> Object:
         if method == "DELETE" and path.rpartition("/")[2] in protected:
-            raise Refused(403, "Forbidden", "denied by a policy")
+            raise StatusError(403, "Forbidden", "denied by a policy")
         return write(method, path, body)
 
     monkeypatch.setattr(gpu, "write", protect)

@@ -16,5 +16,5 @@ async def lab(bench: Bench) -> Lab:
     selectors = [{"cel": {"expression": "device.driver == 'nic.example'"}}]
     bench.server.put("deviceclasses", {"metadata": {"name": "nic"}, "spec": {"selectors": selectors}})
     found = Lab(bench)
-    found.judge = await start_replica(bench, bench.api, sees_allocations=lambda: found.has_allocation_entries)
+    found.validator = await start_replica(bench, bench.api, sees_allocations=lambda: found.has_allocation_entries)
     return found

@@ -26,8 +26,8 @@ async def clocks(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> Clocks:
 async def is_admitted(bench: Bench, name: str, reservations: Reservations | None = None) -> bool:
     """Asks a new replica about a claim of 8 GiB, which is never stored."""
     amount_of = partial(claim_amount, gpus=KnownGpus(bench.view))
-    judge = BudgetValidator(bench.api, reservations or Reservations(bench.api, "vgpu-manager"), amount_of, (), pauses_s=(0,))
-    return not (await judge(creation("resourceclaims", claim(name, gpu=devices(memory="8Gi", cores="10"))))).refusals
+    validator = BudgetValidator(bench.api, reservations or Reservations(bench.api, "vgpu-manager"), amount_of, (), pauses_s=(0,))
+    return not (await validator(creation("resourceclaims", claim(name, gpu=devices(memory="8Gi", cores="10"))))).refusals
 
 
 @pytest.mark.parametrize("minutes_ahead", [5, -5, 3000])

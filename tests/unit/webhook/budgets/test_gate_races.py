@@ -58,7 +58,7 @@ class World:
         self._time = bench.time
         self._dice = dice
         self._allocated_gib: dict[str, int] = {}
-        self._judges = judges
+        self._validators = judges
 
     async def live(self, name: str) -> None:
         """One pod, from its creation to its deletion."""
@@ -128,7 +128,7 @@ class World:
 
     async def _ask(self, review: Review) -> AdmissionResponse:
         try:
-            return await self._dice.choice(self._judges)(review)
+            return await self._dice.choice(self._validators)(review)
         except TimeoutError as exc:
             return AdmissionResponse(refusals=(str(exc),))
 

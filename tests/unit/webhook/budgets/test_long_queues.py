@@ -73,14 +73,14 @@ async def test_claim_that_bypassed_the_webhook_counts_although_the_watch_has_sta
 async def test_allocation_counts_after_the_other_replica_has_dropped_its_reservation(
     bench: Bench, queue: Lab, has_cache: bool
 ) -> None:
-    stalled = queue.judge
+    stalled = queue.validator
     queue.server.break_watches()
-    queue.judge = await start_replica(bench, bench.api, has_cache=has_cache)
+    queue.validator = await start_replica(bench, bench.api, has_cache=has_cache)
     await queue.allocate("q0-gpu", "q0")
     await bench.settle()
     await queue.review_creation(share("small", 1))
 
-    queue.judge = stalled
+    queue.validator = stalled
 
     assert await queue.allocate("q1-gpu", "q1") == (Mentions("q0-gpu 60 GiB"),)
 
@@ -94,14 +94,14 @@ async def test_allocation_that_the_watch_has_missed_counts_after_its_reservation
 
 
 async def test_claim_counts_for_a_replica_whose_watch_has_missed_its_pod(bench: Bench, queue: Lab) -> None:
-    stalled = queue.judge
+    stalled = queue.validator
     queue.server.break_watches()
-    queue.judge = await start_replica(bench, bench.api)
+    queue.validator = await start_replica(bench, bench.api)
     queue.server.put("pods", pending_pod("direct", "gpu"))
     await queue.create(generated("direct", "gpu", 100))
     await bench.settle()
 
-    queue.judge = stalled
+    queue.validator = stalled
 
     assert await queue.create(share("next", 1)) == (Mentions("direct-gpu 100 GiB"),)
 
@@ -130,7 +130,7 @@ async def test_rejection_is_not_turned_into_a_timeout_by_waiting_for_a_reservati
 async def test_short_queue_is_listed_without_permission_to_watch_pods(bench: Bench, lab: Lab) -> None:
     """The ClusterRole of 4d309e48 lacks it."""
     lab.server.failures["watch pods"] = 403
-    lab.judge = await start_replica(bench, bench.api)
+    lab.validator = await start_replica(bench, bench.api)
     lab.server.put("pods", pending_pod("direct", "gpu"))
 
     assert await lab.create(generated("direct", "gpu", 100)) == ()

@@ -38,14 +38,14 @@ async def test_restored_claim_is_charged_once_it_is_allocated(lab: Lab) -> None:
     assert await lab.create(share("next", 41)) == (Mentions("old 60 GiB"),)
 
 
-@pytest.mark.parametrize(("marks", "refusals"), [(_GENERATED, (Mentions("old 60 GiB"),)), (_EXTENSION, ())])
+@pytest.mark.parametrize(("marks", "rejections"), [(_GENERATED, (Mentions("old 60 GiB"),)), (_EXTENSION, ())])
 async def test_restored_claim_that_a_pod_names_is_charged_unless_it_is_an_extension(
-    lab: Lab, marks: Object, refusals: tuple[str, ...]
+    lab: Lab, marks: Object, rejections: tuple[str, ...]
 ) -> None:
     lab.server.put("pods", pending_pod("a", uses="old"))
     await lab.create(restored(marks))
 
-    assert await lab.create(share("next", 41)) == refusals
+    assert await lab.create(share("next", 41)) == rejections
 
 
 async def test_claim_of_a_pod_group_is_charged_at_its_creation(lab: Lab) -> None:

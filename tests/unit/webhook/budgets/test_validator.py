@@ -110,9 +110,9 @@ class World:
         self._made = 0
         self._untold: list[tuple[set[str], str]] = []
         self._gone: tuple[set[str], set[str]] = (set(), set())
-        self._judges = [self._judge(gone) for gone in self._gone]
+        self._validators = [self._validator(gone) for gone in self._gone]
 
-    def _judge(self, gone: set[str]) -> BudgetValidator:
+    def _validator(self, gone: set[str]) -> BudgetValidator:
         async def connect() -> ApiServer:
             return self.api
 
@@ -140,17 +140,19 @@ class World:
             steps.append(self._pass_minutes)  # a request to the API server lives for one minute at most
         dice.choice(steps)()
 
-    def ask(self, gib: int, judge: int, *, name: str = "", is_dry_run: bool = False) -> asyncio.Task[AdmissionResponse]:
+    def ask(self, gib: int, validator: int, *, name: str = "", is_dry_run: bool = False) -> asyncio.Task[AdmissionResponse]:
         """Some claims get the name of another one. The API server stores only one of them."""
         self._made += 1
         claim = _claim(name or f"c{self._made % 7}", f"u{self._made}", gib)
         review = _review("resourceclaims", claim, is_dry_run=is_dry_run)
-        task = asyncio.get_running_loop().create_task(self._judges[judge](review))
+        task = asyncio.get_running_loop().create_task(self._validators[validator](review))
         self._asked[task] = claim
         return task
 
     async def ask_template(self, gib: int) -> AdmissionResponse:
-        return await self._judges[0](_review("resourceclaimtemplates", {"metadata": {"name": "t"}, "spec": _claim("", "", gib)}))
+        return await self._validators[0](
+            _review("resourceclaimtemplates", {"metadata": {"name": "t"}, "spec": _claim("", "", gib)})
+        )
 
     def end(self, task: asyncio.Task[AdmissionResponse], *, is_stored: bool) -> None:
         """Makes the API server store the admitted object, or reject it for another reason."""

@@ -55,8 +55,8 @@ async def test_extension_is_rejected(bench: Bench) -> None:
 async def test_container_with_a_share_and_admin_access_is_rejected(bench: Bench, results: dict[str, str]) -> None:
     await bench.start_view()
     await bench.put("resourceclaims", allocated(claim(a=ADMIN, b=devices()), results))
-    judge = PodValidator(ClaimFinder(bench.api, bench.view), bench.view, parse_config([], {}).containers)
+    validator = PodValidator(ClaimFinder(bench.api, bench.view), bench.view, parse_config([], {}).containers)
 
-    found = await judge.judge_new_pod(creation("pods", pod(container())))
+    found = await validator.judge_new_pod(creation("pods", pod(container())))
 
     assert found.refusals == (Mentions("container main", "admin access of request a"),)

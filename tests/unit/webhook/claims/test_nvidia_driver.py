@@ -123,11 +123,13 @@ async def test_template_is_charged_as_its_claims_will_be(bench: Bench) -> None:
     await bench.put("resourceslices", slice_of("node-b", gpu(0, L4)))
     await bench.put("namespaces", {"metadata": {"name": "lab", "labels": {"manager.nvidia.com/gpu-memory-budget": "30Gi"}}})
     amount_of = partial(claim_amount, gpus=KnownGpus(bench.view))
-    judge = BudgetValidator(bench.api, Reservations(bench.api, "vgpu-manager"), amount_of, (), claim_spec=bench.view.claim_spec)
+    validator = BudgetValidator(
+        bench.api, Reservations(bench.api, "vgpu-manager"), amount_of, (), claim_spec=bench.view.claim_spec
+    )
 
     async def rejections(model: str) -> tuple[str, ...]:
         template = template_of(claim(a=devices(GPU, selector=f"{THEIRS}.productName.contains('{model}')")))
-        return (await judge(creation("resourceclaimtemplates", template))).refusals
+        return (await validator(creation("resourceclaimtemplates", template))).refusals
 
     assert (await rejections("L4"), await rejections("H100")) == ((), (Mentions("limited to 30 GiB"),))
 

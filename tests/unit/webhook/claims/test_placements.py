@@ -91,9 +91,9 @@ async def test_all_stays_admitted_for_static_mig_devices(bench: Bench) -> None:
 
 async def test_pod_is_not_told_to_avoid_a_memory_request(bench: Bench) -> None:
     await bench.put("resourceclaims", mig_claim(mig(memory="19Gi")))
-    judge = PodValidator(ClaimFinder(bench.api, bench.view), bench.view, parse_config([], {}).containers)
+    validator = PodValidator(ClaimFinder(bench.api, bench.view), bench.view, parse_config([], {}).containers)
 
-    assert await judge.judge_new_pod(creation("pods", pod(container()))) == AdmissionResponse()
+    assert await validator.judge_new_pod(creation("pods", pod(container()))) == AdmissionResponse()
 
 
 async def test_cores_still_get_their_warning(bench: Bench) -> None:

@@ -21,9 +21,9 @@ async def one_h100(bench: Bench) -> None:
 
 async def create(bench: Bench, document: Object, *, larger_gpus_may_come: bool = False) -> AdmissionResponse:
     """The response for the claim. A template with the same spec must get the same one, with its own field paths."""
-    judge = ClaimValidator(bench.view, larger_gpus_may_come=larger_gpus_may_come)
-    answer = await judge(creation("resourceclaims", document))
-    of_template = await judge(creation("resourceclaimtemplates", template_of(document)))
+    validator = ClaimValidator(bench.view, larger_gpus_may_come=larger_gpus_may_come)
+    answer = await validator(creation("resourceclaims", document))
+    of_template = await validator(creation("resourceclaimtemplates", template_of(document)))
     assert of_template.refusals == tuple(message.replace("spec.devices", "spec.spec.devices") for message in answer.refusals)
     assert of_template.warnings == answer.warnings
     return answer

@@ -338,7 +338,7 @@ def test_nvidia_com_gpu_is_hamis_where_an_annotation_of_hami_says_so() -> None:
 
 
 @pytest.mark.parametrize(
-    ("container", "refusal"),
+    ("container", "rejection"),
     [
         (
             box(vgpu_number=1, vgpu_cores=150),
@@ -362,12 +362,12 @@ def test_nvidia_com_gpu_is_hamis_where_an_annotation_of_hami_says_so() -> None:
     ],
 )
 def test_value_that_no_claim_can_express_is_rejected_with_its_location_and_the_allowed_values(
-    container: Any, refusal: str
+    container: Any, rejection: str
 ) -> None:
     with pytest.raises(MalformedInput) as caught:
         changes(pod(container), gpus=())
 
-    assert str(caught.value) == refusal
+    assert str(caught.value) == rejection
 
 
 def test_memory_is_counted_in_the_unit_of_the_other_stack() -> None:

@@ -32,7 +32,7 @@ class Replica:
         self._mutator = LegacyConverter(bench.api, bench.view, unit_mib=unit_mib, settings=parse_settings(settings))
         usage = QuotaUsage(bench.api, bench.view, parse_settings(settings), unit_mib=unit_mib)
         self.status = QuotaStatus(bench.api, usage, lambda: self.is_installed)
-        self._judge = QuotaValidator(bench.api, usage, self.status, "vgpu-manager")
+        self._validator = QuotaValidator(bench.api, usage, self.status, "vgpu-manager")
 
     async def converted(self, name: str, document: Object | None = None) -> Object:
         document = document or pod(SMALL)
@@ -40,11 +40,11 @@ class Replica:
         return patched(document, (await self._mutator.judge(creation("pods", document))).patch)
 
     async def admit(self, name: str, document: Object | None = None, *, is_dry_run: bool = False) -> tuple[str, ...]:
-        return (await self._judge(creation("pods", await self.converted(name, document), is_dry_run=is_dry_run))).refusals
+        return (await self._validator(creation("pods", await self.converted(name, document), is_dry_run=is_dry_run))).refusals
 
     async def admit_replica(self, name: str, user: str = REPLICA_SETS) -> tuple[str, ...]:
         """A pod of 1000 MiB from the ReplicaSet `web`."""
-        return (await self._judge(replace(creation("pods", await self.replica(name)), user=user))).refusals
+        return (await self._validator(replace(creation("pods", await self.replica(name)), user=user))).refusals
 
     async def replica(self, name: str) -> Object:
         document = await self.converted(name, pod(box(gpumem=1000)))

@@ -352,11 +352,11 @@ async def test_converter_of_legacy_names_ignores_the_short_form(bench: Bench, mu
 async def test_quota_admits_two_pods_by_their_totals(bench: Bench, key: str, hard: str, amounts: Object, numbers: Any) -> None:
     bench.server.put("resourcequotas", {"metadata": metadata("gpus"), "spec": {"hard": {key: hard}}})
     usage = QuotaUsage(bench.api, bench.view, SETTINGS, unit_mib=1)
-    judge = QuotaValidator(bench.api, usage, QuotaStatus(bench.api, usage, lambda: True), "vgpu-manager")
+    validator = QuotaValidator(bench.api, usage, QuotaStatus(bench.api, usage, lambda: True), "vgpu-manager")
     first, second, third = (converted(named(name, box(**amounts))) for name in "abc")
     bench.server.put("pods", first)
 
-    assert (await judge(creation("pods", second))).refusals == ()
-    assert (await judge(creation("pods", third))).refusals == (
+    assert (await validator(creation("pods", second))).refusals == ()
+    assert (await validator(creation("pods", third))).refusals == (
         Mentions(f"exceeded quota: gpus, requested: {key}={numbers[0]}, used: {key}={numbers[1]}, limited: {key}={hard}"),
     )

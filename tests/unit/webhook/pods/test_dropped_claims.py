@@ -19,13 +19,13 @@ async def admit(bench):
     network = {"selectors": [{"cel": {"expression": "device.driver == 'dra.net'"}}]}
     bench.server.put("deviceclasses", {"metadata": {"name": "nic"}, "spec": network})
     await bench.start_view()
-    judge = PodValidator(ClaimFinder(bench.api, bench.view), bench.view, parse_config([], {}).containers)
+    validator = PodValidator(ClaimFinder(bench.api, bench.view), bench.view, parse_config([], {}).containers)
 
     async def review(document, device_class="vgpu-manager", kind="containers"):
         await bench.put("resourceclaims", claim(a=devices(device_class)))
         spec = {f"f:{kind}": {'k:{"name":"main"}': {"f:resources": {"f:claims": SENT}}}, "f:resourceClaims": SENT}
         document["metadata"]["managedFields"] = [{"fieldsV1": {"f:spec": spec}}]
-        return await judge.judge_new_pod(creation("pods", document))
+        return await validator.judge_new_pod(creation("pods", document))
 
     return review
 

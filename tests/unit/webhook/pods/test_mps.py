@@ -18,7 +18,7 @@ WHOLE = devices("gpu-manager")
 
 
 @pytest.fixture
-async def judge(bench: Bench) -> PodValidator:
+async def validator(bench: Bench) -> PodValidator:
     await bench.start_view()
     return PodValidator(ClaimFinder(bench.api, bench.view), bench.view, parse_config([], {}).containers)
 
@@ -33,69 +33,71 @@ def configured(document: Object, *entries: Object) -> Object:
     return document
 
 
-async def answer(judge: PodValidator, document: Object) -> AdmissionResponse:
-    return await judge.judge_new_pod(creation("pods", document))
+async def answer(validator: PodValidator, document: Object) -> AdmissionResponse:
+    return await validator.judge_new_pod(creation("pods", document))
 
 
-async def test_container_with_two_mps_entries_is_rejected(bench: Bench, judge: PodValidator) -> None:
+async def test_container_with_two_mps_entries_is_rejected(bench: Bench, validator: PodValidator) -> None:
     await bench.put("resourceclaims", configured(claim(a=WHOLE, b=WHOLE), entry("a"), entry("b")))
 
-    assert (await answer(judge, pod(container()))).refusals == (
+    assert (await answer(validator, pod(container()))).refusals == (
         "container main has two MPS configurations, for request a of claim lab/gpus and request b of claim lab/gpus, but a "
         "process connects to only one MPS daemon; use one claim with one MPS entry for both requests, or one container per "
         "request: docs/use/sharing.md",
     )
-    assert await answer(judge, pod(container("one", request="a"), container("two", request="b"))) == AdmissionResponse()
+    assert await answer(validator, pod(container("one", request="a"), container("two", request="b"))) == AdmissionResponse()
 
 
-async def test_container_that_names_two_requests_with_an_mps_entry_each_is_rejected(bench: Bench, judge: PodValidator) -> None:
+async def test_container_that_names_two_requests_with_an_mps_entry_each_is_rejected(
+    bench: Bench, validator: PodValidator
+) -> None:
     await bench.put("resourceclaims", configured(claim(a=WHOLE, b=WHOLE), entry("a"), entry("b")))
     both = container(resources={"claims": [{"name": "gpu", "request": request} for request in "ab"]})
 
-    assert (await answer(judge, pod(both))).refusals == (Mentions("two MPS configurations"),)
+    assert (await answer(validator, pod(both))).refusals == (Mentions("two MPS configurations"),)
 
 
-async def test_container_with_two_time_slicing_entries_is_admitted(bench: Bench, judge: PodValidator) -> None:
+async def test_container_with_two_time_slicing_entries_is_admitted(bench: Bench, validator: PodValidator) -> None:
     entries = [entry(request, strategy="TimeSlicing") for request in "ab"]
     for time_slicing in entries:
         time_slicing["opaque"]["parameters"]["sharing"]["timeSlicingConfig"] = {"interval": "Long"}
     await bench.put("resourceclaims", configured(claim(a=WHOLE, b=WHOLE), *entries))
 
-    assert await answer(judge, pod(container())) == AdmissionResponse()
+    assert await answer(validator, pod(container())) == AdmissionResponse()
 
 
 @pytest.mark.parametrize("entries", [[entry("a", "b")], [entry()], [entry("a"), entry("b"), entry()]])
-async def test_one_entry_for_both_requests_is_admitted(bench: Bench, judge: PodValidator, entries: list[Object]) -> None:
+async def test_one_entry_for_both_requests_is_admitted(bench: Bench, validator: PodValidator, entries: list[Object]) -> None:
     await bench.put("resourceclaims", configured(claim(a=WHOLE, b=WHOLE), *entries))
 
-    assert await answer(judge, pod(container())) == AdmissionResponse()
+    assert await answer(validator, pod(container())) == AdmissionResponse()
 
 
-async def test_two_claims_from_one_template_have_two_daemons(bench: Bench, judge: PodValidator) -> None:
+async def test_two_claims_from_one_template_have_two_daemons(bench: Bench, validator: PodValidator) -> None:
     await bench.put("resourceclaimtemplates", template_of(configured(claim(a=WHOLE), entry())))
     entries = [{"name": name, "resourceClaimTemplateName": "gpus"} for name in ("x", "y")]
     both = {"name": "main", "resources": {"claims": [{"name": "x"}, {"name": "y"}]}}
 
-    assert (await answer(judge, pod(both, resourceClaims=entries))).refusals == (Mentions("two MPS", "claim x", "claim y"),)
+    assert (await answer(validator, pod(both, resourceClaims=entries))).refusals == (Mentions("two MPS", "claim x", "claim y"),)
 
 
-async def test_entries_for_nvidias_driver_are_rejected_only_with_an_alias_class(bench: Bench, judge: PodValidator) -> None:
+async def test_entries_for_nvidias_driver_are_rejected_only_with_an_alias_class(bench: Bench, validator: PodValidator) -> None:
     selectors = [{"cel": {"expression": class_selector("gpu")}}]
     await bench.put("deviceclasses", {"metadata": {"name": "gpu.nvidia.com"}, "spec": {"selectors": selectors}})
     entries, alias = [entry(name, driver="gpu.nvidia.com") for name in "ab"], devices("gpu.nvidia.com")
 
     await bench.put("resourceclaims", configured(claim(a=WHOLE, b=WHOLE), *entries))
-    assert await answer(judge, pod(container())) == AdmissionResponse(warnings=(Mentions("two MPS"),))
+    assert await answer(validator, pod(container())) == AdmissionResponse(warnings=(Mentions("two MPS"),))
 
     await bench.put("resourceclaims", configured(claim(a=alias, b=alias), *entries))
-    assert await answer(judge, pod(container())) == AdmissionResponse(refusals=(Mentions("two MPS"),))
+    assert await answer(validator, pod(container())) == AdmissionResponse(refusals=(Mentions("two MPS"),))
 
 
 @pytest.mark.parametrize("entries", [[entry("a")], [entry(), entry("b", strategy="TimeSlicing")]])
-async def test_gpu_without_the_mps_entry_gets_a_warning(bench: Bench, judge: PodValidator, entries: list[Object]) -> None:
+async def test_gpu_without_the_mps_entry_gets_a_warning(bench: Bench, validator: PodValidator, entries: list[Object]) -> None:
     await bench.put("resourceclaims", configured(claim(a=WHOLE, b=WHOLE), *entries))
 
-    assert await answer(judge, pod(container())) == AdmissionResponse(
+    assert await answer(validator, pod(container())) == AdmissionResponse(
         warnings=(Mentions("MPS for request a", "does not see", "request b"),)
     )
 
@@ -106,10 +108,10 @@ async def test_gpu_without_the_mps_entry_gets_a_warning(bench: Bench, judge: Pod
     ids=["may not be a GPU", "only one alternative has the entry"],
 )
 async def test_request_whose_daemon_depends_on_the_allocation_is_ignored(
-    bench: Bench, judge: PodValidator, first: list[Object], requests: list[str]
+    bench: Bench, validator: PodValidator, first: list[Object], requests: list[str]
 ) -> None:
     await bench.put("resourceclaims", configured(claim(a=first, b=WHOLE, c=WHOLE), entry(*requests), entry("b", "c")))
-    assert await answer(judge, pod(container())) == AdmissionResponse()
+    assert await answer(validator, pod(container())) == AdmissionResponse()
 
     await bench.put("resourceclaims", configured(claim(a=first, b=WHOLE, c=WHOLE), entry(*requests), entry("b"), entry("c")))
-    assert (await answer(judge, pod(container()))).refusals == (Mentions("two MPS", "request b", "request c"),)
+    assert (await answer(validator, pod(container()))).refusals == (Mentions("two MPS", "request b", "request c"),)

@@ -26,8 +26,8 @@ def warnings(bench):
         await bench.put("resourceclaimtemplates", template_of(claim(a=wanted)))
         job = spec["jobTemplate"]["spec"] if "jobTemplate" in spec else spec
         job.setdefault("template", template or pod(container()))
-        judge = PodValidator(ClaimFinder(bench.api, bench.view), bench.view, parse_config([], {}).containers)
-        answer = await judge.judge_workload(creation(resource, {"metadata": metadata("train"), "spec": spec}))
+        validator = PodValidator(ClaimFinder(bench.api, bench.view), bench.view, parse_config([], {}).containers)
+        answer = await validator.judge_workload(creation(resource, {"metadata": metadata("train"), "spec": spec}))
         assert answer.refusals == ()
         return answer.warnings
 

@@ -44,12 +44,12 @@ async def _give_up(_: Review) -> AdmissionResponse:
     raise TimeoutError("the rule's own reason")
 
 
-_JUDGES = {"late": _give_up, "advice": _warn, "refused": _reject, "failed": _fail, "hanging": _hang}
+_VALIDATORS = {"late": _give_up, "advice": _warn, "refused": _reject, "failed": _fail, "hanging": _hang}
 
 
 @pytest.fixture
 async def server(tmp_path: Path) -> AsyncIterator[Served]:
-    async with served(tmp_path, _JUDGES, Limits(judge_s=0.1, body_s=0.1, drain_s=0.2)) as found:
+    async with served(tmp_path, _VALIDATORS, Limits(judge_s=0.1, body_s=0.1, drain_s=0.2)) as found:
         yield found
 
 
@@ -84,7 +84,7 @@ async def test_api_server_hears_why_a_rule_fails_and_follows_its_failure_policy(
 @pytest.mark.expects_traceback("a failed review")
 async def test_log_shows_each_review_that_counts_as_failed(server: Served) -> None:
     """The cluster tests find failed reviews in the log, because the counter ends with its process."""
-    for subject in _JUDGES:
+    for subject in _VALIDATORS:
         with capture_logs(processors=[format_exc_info]) as entries:
             await server.ask(f"/{subject}")
         counted = server.metrics.registry.get_sample_value("vgpu_webhook_reviews_total", {"subject": subject, "answer": "failed"})
@@ -119,7 +119,7 @@ async def test_ending_server_goes_on_to_answer_and_sends_each_connection_elsewhe
 
 
 async def test_client_with_the_most_connections_loses_its_oldest_for_a_new_one(tmp_path: Path) -> None:
-    async with served(tmp_path, _JUDGES, Limits(connections=3)) as server:
+    async with served(tmp_path, _VALIDATORS, Limits(connections=3)) as server:
         assert (await server.ask("/advice"))[0] == 200
         crowding = [await server.connect("127.0.0.2") for _ in range(3)]
 
@@ -137,10 +137,10 @@ async def test_throttled_lookup_is_retried_only_while_the_review_can_still_be_an
     api_server = ApiServer()
     api_server.failures["get deviceclasses"], api_server.retry_after_s = 429, retry_after_s
 
-    async def judge(_: Review) -> AdmissionResponse:
+    async def validator(_: Review) -> AdmissionResponse:
         return AdmissionResponse(refusals=() if await ClusterView(api_server.client()).has_class("new") else ("no such class",))
 
-    async with served(tmp_path, {"claims": judge}, Limits()) as server:
+    async with served(tmp_path, {"claims": validator}, Limits()) as server:
         assert await server.ask("/claims") == (200, {"uid": "7", "allowed": True})
 
     assert len(api_server.requests) == attempts

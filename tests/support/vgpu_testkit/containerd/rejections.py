@@ -18,7 +18,7 @@ HALF = {5: Slice(memory_bytes=8 * GIB, cores_percent=50)}
 """What the request `gpu` of the tests' claim gives."""
 
 
-async def refused(node: VgpuNode, pod: Pod, spec: ContainerSpec, *, status: Status) -> str:
+async def rejected(node: VgpuNode, pod: Pod, spec: ContainerSpec, *, status: Status) -> str:
     """Creates a container that must be rejected. Returns the runtime's message, which nri-plugin's debug page must have, too.
 
     Raises:
@@ -33,7 +33,7 @@ async def refused(node: VgpuNode, pod: Pod, spec: ContainerSpec, *, status: Stat
     return message
 
 
-async def start_refused(node: VgpuNode, pod: Pod, spec: ContainerSpec) -> str:
+async def start_rejected(node: VgpuNode, pod: Pod, spec: ContainerSpec) -> str:
     """Starts a container that must be rejected. Returns the reason. Removes the container, as kubelet would in time.
 
     Raises:
