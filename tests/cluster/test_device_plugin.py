@@ -14,6 +14,7 @@ import pytest
 
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu.rollout import NAMESPACE
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS, delete_pods
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
@@ -38,6 +39,26 @@ def clean_namespace(cluster: Cluster) -> Iterator[None]:
     yield
     delete_pods(cluster)
     wait_until(lambda: not cluster.api.get(PODS)["items"], "the pods are gone")
+
+
+@pytest.fixture
+def without_monitor(devices: DeviceCluster) -> Iterator[None]:
+    """Stops the monitor. Before 1.38, a PodResources `List` during `Allocate` can make kubelet allocate that GPU twice."""
+    api = devices.cluster.api
+
+    def select_nodes(label: str | None, *, pods: int) -> None:
+        patch = {"spec": {"template": {"spec": {"nodeSelector": {"example.com/no-node": label}}}}}
+        api.patch(f"/apis/apps/v1/namespaces/{NAMESPACE}/daemonsets/vgpu-monitor", patch)
+        wait_until(lambda: count_pods() == pods, f"the monitor has {pods} pods", timeout_s=60)
+
+    def count_pods() -> int:
+        pods = api.get(f"/api/v1/namespaces/{NAMESPACE}/pods")["items"]
+        return sum(pod["metadata"]["name"].startswith("vgpu-monitor-") for pod in pods)
+
+    assert count_pods() == 1
+    select_nodes("true", pods=0)
+    yield
+    select_nodes(None, pods=1)
 
 
 def run(devices: DeviceCluster, pod: Object, *, container: str = "main") -> str:
@@ -162,6 +183,7 @@ def test_the_node_label_selects_a_named_configuration(devices: DeviceCluster, cl
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.usefixtures("without_monitor")
 @pytest.mark.parametrize("victim", [DeviceCluster.service_pid, DeviceCluster.plugin_pid], ids=["service", "container"])
 def test_pods_get_a_gpu_each_while_plugin_and_kubelet_are_killed(
     devices: DeviceCluster, victim: Callable[[DeviceCluster], int]
