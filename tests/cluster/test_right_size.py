@@ -234,5 +234,6 @@ def test_helm_release_gets_no_command_and_its_upgrade_follows_the_advice(namespa
         assert "kubectl" not in advice
         namespace.wait_running("waiting")
     finally:
-        run_helm("uninstall", "shop", "--cascade=foreground", "--wait")
+        # The default waiter of Helm 4 has races with objects that are still terminating; see helm/helm#31766.
+        run_helm("uninstall", "shop", "--cascade=foreground", "--wait=legacy")
         namespace.vgpu.stack.node.update_nvml(lambda state: [gpu.update(processes=[]) for gpu in state["gpus"]])
