@@ -78,15 +78,15 @@ async def test_a_running_container_registers_all_the_time_while_the_three_succee
         node.runtime.run_process(running, os.getpid())
         config = Path(running.source_of("/etc/vgpu-manager/config"))
         limits = (config / "vgpu.config").read_bytes()
-        over, registered = asyncio.Event(), 0
+        over, answered = asyncio.Event(), asyncio.Event()
         async with asyncio.TaskGroup() as group:
-            registering = group.create_task(_register_until(over, node, pod))
+            group.create_task(_register_until(over, answered, node, pod))
+            await _next_answer(answered)
             for number in range(1, 6):
                 await node.roll(pod_uid=_pod_uid(number))
+                await _next_answer(answered)  # or the next roll could end this registry before it has the sockets
             over.set()
-            registered = await registering
 
-        assert registered > 5
         assert (config / "vgpu.config").read_bytes() == limits
         assert (config / "pids.config").read_text() == "".join(f"{pid}\n" for pid in sorted(running.pids))
         (held,) = await node.dra.debug("partitions")
@@ -97,13 +97,16 @@ async def test_a_running_container_registers_all_the_time_while_the_three_succee
         await node.runtime.start(following)
 
 
-async def _register_until(over: asyncio.Event, node: LightNode, pod: Pod) -> int:
-    """Registers this process again and again. No call may fail. Returns the number of calls."""
-    count = 0
+async def _register_until(over: asyncio.Event, answered: asyncio.Event, node: LightNode, pod: Pod) -> None:
+    """Registers this process again and again, and sets `answered` each time. No call may fail."""
     while not over.is_set():
         await node.register(pod_uid=pod.spec.uid, container="main")
-        count += 1
-    return count
+        answered.set()
+
+
+async def _next_answer(answered: asyncio.Event) -> None:
+    answered.clear()
+    await answered.wait()
 
 
 async def _roll(bench: DraBench, pod_uid: str, end: signal.Signals) -> None:
