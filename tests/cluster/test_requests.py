@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import suppress
 
 import pytest
 
 from vgpu_kube.requests.spreading import with_levels
-from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.users import denial
 from vgpu_testkit.cluster.vgpu.account import RESOURCES, allowed_prefix
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, TEMPLATES, Box, Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
@@ -119,20 +119,14 @@ def _rejection(namespace: Namespace, asked: Object) -> str | None:
     """What the policy for requests says of a claim and of a template with this request. None: both would be created."""
     said: set[str | None] = set()
     for collection, spec in ((CLAIMS, claim_spec(asked)), (TEMPLATES, {"spec": claim_spec(asked)})):
-        try:
-            namespace.vgpu.cluster.api.create(f"{collection}?dryRun=All", {"metadata": {"name": "any"}, "spec": spec})
-            said.add(None)
-        except ApiError as error:
-            said.add(str(error).partition("with binding 'vgpu-manager-requests' denied request: ")[2])
+        message = denial(namespace.vgpu.cluster.api, "POST", collection, {"metadata": {"name": "any"}, "spec": spec})
+        said.add(message.partition("with binding 'vgpu-manager-requests' denied request: ")[2] if message else None)
     (words,) = said
     return words
 
 
 def _is_admitted(namespace: Namespace, asked: Object) -> bool:
-    with suppress(ApiError):
-        namespace.vgpu.cluster.api.create(f"{CLAIMS}?dryRun=All", {"metadata": {"name": "any"}, "spec": claim_spec(asked)})
-        return True
-    return False
+    return not denial(namespace.vgpu.cluster.api, "POST", CLAIMS, {"metadata": {"name": "any"}, "spec": claim_spec(asked)})
 
 
 def _share(device_class: str = "vgpu-manager", **capacity: str) -> Object:
