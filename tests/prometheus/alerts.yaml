@@ -160,7 +160,7 @@ tests:
 
   - interval: 1m
     input_series:
-      # One refusal is the author's affair. On node b they go on.
+      # One rejection concerns only the pod's author. On node b they continue.
       - {series: 'vgpu_dra_events_total{node="a", reason="prepare_refused"}', values: "4x20 5x80"}
       - {series: 'vgpu_dra_events_total{node="a", reason="vanished_claim_removed"}', values: "0+1x100"}
       - {series: 'vgpu_dra_events_total{node="b", reason="ensure_refused"}', values: "0+4x100"}

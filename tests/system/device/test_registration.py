@@ -98,11 +98,11 @@ async def test_kubelets_directory_may_be_removed_and_made_again(bench: DeviceBen
 
 
 async def test_a_rejected_registration_is_repeated(bench: DeviceBench, kubelet: DeviceManager) -> None:
-    kubelet.refuses_with = "too busy"
+    kubelet.rejects_with = "too busy"
     bench.plugin.start()
     await polling.until(lambda: _says(bench, "kubelet rejected nvidia.com/gpu: too busy"))
 
-    kubelet.refuses_with = ""
+    kubelet.rejects_with = ""
 
     await kubelet.has_healthy(GPU, 8)
 

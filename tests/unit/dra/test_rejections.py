@@ -98,7 +98,7 @@ OTHER_PLUGIN = "Another NRI plugin has edited this container: exclude the pod fr
 
 EVERY = Owners()
 
-Refuse = Callable[[], object]
+Attempt = Callable[[], object]
 
 
 def given(result: PreparedResult, **changes: Any) -> AllocatedResult:
@@ -126,14 +126,14 @@ def preparing(
     existing: ClaimRecord | None = None,
     has_shares: bool = True,
     **of_claim: Any,
-) -> Refuse:
+) -> Attempt:
     numbers = count()
     node = NodeSnapshot(inventory=inventory, ratios=Ratios(), boot_id=BOOT_ID, has_shares=has_shares)
     asked = Allocation(claim=CLAIM, results=results, **of_claim)
     return lambda: prepare.plan_prepare(asked, existing=existing, node=node, mint=lambda: Nonce(f"{next(numbers):032x}"))
 
 
-def starting(facts: ContainerFacts, **env: str) -> Refuse:
+def starting(facts: ContainerFacts, **env: str) -> Attempt:
     spec, held = (
         start_check.FinalSpec(facts=replace(facts, mounts=()), env=env),
         [GrantedShares(record=RECORD, results=(TRAINER,))],
@@ -141,7 +141,7 @@ def starting(facts: ContainerFacts, **env: str) -> Refuse:
     return lambda: start_check.check_final_spec(spec, held, rules=RULES, inventory=INVENTORY)
 
 
-def reading(status: Mapping[str, Any], *, uid: ClaimUid = CLAIM_UID, **fields: Any) -> Refuse:
+def reading(status: Mapping[str, Any], *, uid: ClaimUid = CLAIM_UID, **fields: Any) -> Attempt:
     """Reads the claim with this status."""
     metadata = {"namespace": CLAIM.namespace, "name": CLAIM.name, "uid": str(uid)}
     return lambda: allocation.parse_allocation({"metadata": metadata, "status": status, **fields}, expected_uid=CLAIM_UID)
@@ -159,7 +159,7 @@ def configured(**parameters: Any) -> tuple[device_config.DeviceConfig, ...]:
     return allocation.parse_allocation(doc, expected_uid=CLAIM_UID).configs
 
 
-def beside(wanted: PreparedResult, held: PreparedResult, *, is_quarantined: bool = False) -> Refuse:
+def beside(wanted: PreparedResult, held: PreparedResult, *, is_quarantined: bool = False) -> Attempt:
     """Reserves a device on a node where another claim has one."""
     node = NodeSnapshot(inventory=INVENTORY, ratios=Ratios(), boot_id=BOOT_ID)
     return lambda: occupancy.check_free(
@@ -174,12 +174,12 @@ def share(cores: int, memory_gib: int) -> PreparedVgpu:
     return replace(TRAINER, consumed=Consumed(cores_percent=cores, memory_bytes=memory_gib * GIB))
 
 
-def among_stacks(*stacks: OtherStack, owners: Owners = EVERY) -> Refuse:
+def among_stacks(*stacks: OtherStack, owners: Owners = EVERY) -> Attempt:
     asked = Allocation(claim=CLAIM, results=(SHARE,))
     return lambda: other_stacks.check_claim(asked, stacks, inventory=INVENTORY, owners=owners)
 
 
-def without_nri(*pods: ConsumerPod) -> Refuse:
+def without_nri(*pods: ConsumerPod) -> Attempt:
     """Prepares the claim for these pods on a node without NRI."""
     assignment = PrepareMode(reason=EagerReason.NRI_DISABLED, pods=pods)
     return lambda: assigners.EAGER.at_prepare(RECORD, assignment, mint=lambda: RegisterUuid(str(CLAIM_UID)))
@@ -195,17 +195,17 @@ def beside_another_claim() -> None:
     eager.check_sole_claim(RECORD, assignment, others=[replace(RECORD, claim=OTHER)])
 
 
-def creating(facts: ContainerFacts, *, inventory: Inventory = INVENTORY) -> Refuse:
+def creating(facts: ContainerFacts, *, inventory: Inventory = INVENTORY) -> Attempt:
     granted = (GrantedShares(record=RECORD, results=(TRAINER,)),)
     return lambda: create_check.check_container(facts, granted, rules=RULES, inventory=inventory)
 
 
-def mounting(destination: str, *, source: str = "/srv", option: str = "rw") -> Refuse:
+def mounting(destination: str, *, source: str = "/srv", option: str = "rw") -> Attempt:
     mount = Mount(destination=destination, source=source, options=("rbind", option))
     return creating(replace(FACTS, mounts=(*CDI_MOUNTS, mount)))
 
 
-def holding_back(holder: Binding, *, is_live: bool = True, may_evict: bool = True) -> Refuse:
+def holding_back(holder: Binding, *, is_live: bool = True, may_evict: bool = True) -> Attempt:
     """Tries to take a request that another container holds."""
     name = PartitionName(f"{holder.pod.uid}_{holder.container}")
     granted = GrantedShares(record=RECORD, results=(TRAINER,))
@@ -214,17 +214,17 @@ def holding_back(holder: Binding, *, is_live: bool = True, may_evict: bool = Tru
     return lambda: holding.plan_ensure(FACTS, placement=placement, claims=[held], session=SESSION, may_evict=may_evict)
 
 
-def made_without_nri(*granted: GrantedShares) -> Refuse:
+def made_without_nri(*granted: GrantedShares) -> Attempt:
     return lambda: assigners.EAGER.at_create(POD, FACTS.name, granted, host=HOST)
 
 
-def limited(inventory: Inventory) -> Refuse:
+def limited(inventory: Inventory) -> Attempt:
     granted = (GrantedShares(record=RECORD, results=(TRAINER,)),)
     who = LimitsOwner(pod=POD, container="train")
     return lambda: limits.container_limits(granted, holder=who, inventory=inventory, ratios=Ratios())
 
 
-def seeing(*lines: str, destination: str = "/etc/vgpu-manager/config") -> Refuse:
+def seeing(*lines: str, destination: str = "/etc/vgpu-manager/config") -> Attempt:
     """Starts a container with these mounts, which must have our file at `destination`."""
     config = start_check.ExpectedMount(destination=destination, content=("8:1", "/limits"))
     mounts = ("2 1 0:9 / / rw", *(f"{number} 2 {line}" for number, line in enumerate(lines, start=3)))
@@ -244,7 +244,7 @@ IN_MIG_MODE = replace(INVENTORY, gpus=(replace(h100(5), is_mig=True),))
 IN_LAST_PLACE = replace(INVENTORY, gpus=(replace(h100(5), index=16),))
 
 # What the scheduler allocated, and what the claim requests. Each begins with the name of the claim.
-CLAIMS: Mapping[str, tuple[Refuse, str]] = {
+CLAIMS: Mapping[str, tuple[Attempt, str]] = {
     "memory without a unit": (
         preparing(replace(SHARE, memory_bytes=256 << 20, asked_memory=Decimal(8192))),
         "request trainer: memory is 8192 bytes, but the minimum for a GPU share is 256Mi; did you mean 8192Mi?",
@@ -432,7 +432,7 @@ CLAIMS: Mapping[str, tuple[Refuse, str]] = {
 }
 
 # What a container has beside its share. Each begins with the name of the container.
-CONTAINERS: Mapping[str, tuple[Refuse, str]] = {
+CONTAINERS: Mapping[str, tuple[Attempt, str]] = {
     "a grant of a claim that is not here": (
         lambda: create_check.granted_of(FACTS, CLAIM_UID, None),
         f"presents a grant of claim {CLAIM_UID}, which is not prepared on this node; {COPIED}",
@@ -585,7 +585,7 @@ CONTAINERS: Mapping[str, tuple[Refuse, str]] = {
     ),
 }
 
-OTHERS: Mapping[str, tuple[Refuse, str]] = {
+OTHERS: Mapping[str, tuple[Attempt, str]] = {
     "a claim that was made anew": (
         reading({}, uid=OTHER.uid),
         f"claim research/two-workers now has uid {OTHER.uid}, but kubelet requested {CLAIM_UID}: it was replaced; delete the pod",
@@ -615,23 +615,23 @@ OTHERS: Mapping[str, tuple[Refuse, str]] = {
 }
 
 ROWS = {
-    **{name: (refuse, f"claim {CLAIM}", sentence) for name, (refuse, sentence) in CLAIMS.items()},
-    **{name: (refuse, f"container train of pod {POD}", sentence) for name, (refuse, sentence) in CONTAINERS.items()},
-    **{name: (refuse, "", sentence) for name, (refuse, sentence) in OTHERS.items()},
+    **{name: (attempt, f"claim {CLAIM}", sentence) for name, (attempt, sentence) in CLAIMS.items()},
+    **{name: (attempt, f"container train of pod {POD}", sentence) for name, (attempt, sentence) in CONTAINERS.items()},
+    **{name: (attempt, "", sentence) for name, (attempt, sentence) in OTHERS.items()},
 }
 
 
-def rejected(refuse: Refuse) -> VgpuError:
+def rejected(attempt: Attempt) -> VgpuError:
     with pytest.raises(VgpuError) as rejection:
-        refuse()
+        attempt()
     return rejection.value
 
 
 @pytest.mark.parametrize("situation", ROWS)
 def test_rejection_tells_the_author_of_the_pod_what_to_do(situation: str) -> None:
-    refuse, who, sentence = ROWS[situation]
+    attempt, who, sentence = ROWS[situation]
 
-    said = str(rejected(refuse))
+    said = str(rejected(attempt))
 
     assert said in (f"{who} {sentence}", f"{who}: {sentence}", sentence)
     # Neither an option nor a feature gate: only the operator can set them.
@@ -665,7 +665,7 @@ def _places(rejection: BaseException | None) -> Iterable[tuple[str, int]]:
 
 
 def test_every_rejection_of_these_modules_has_a_row() -> None:
-    raised = {place for refuse, _, _ in ROWS.values() for place in _places(rejected(refuse))}
+    raised = {place for attempt, _, _ in ROWS.values() for place in _places(rejected(attempt))}
 
     missing = [
         f"{module.__name__}:{lines.start}"

@@ -25,13 +25,13 @@ class Registry(VDeviceRegistryBase):
     def __init__(self, *, rejection: GRPCError | None = None, silent: bool = False) -> None:
         self.requests: list[ContainerDeviceRequest] = []
         self.cancelled = asyncio.Event()
-        self._refusal = rejection
+        self._rejection = rejection
         self._silent = silent
 
     async def register_container_device(self, message: ContainerDeviceRequest) -> ContainerDeviceResponse:
         self.requests.append(message)
-        if self._refusal is not None:
-            raise self._refusal
+        if self._rejection is not None:
+            raise self._rejection
         if self._silent:
             try:
                 await asyncio.Event().wait()

@@ -59,7 +59,7 @@ class DeviceManager:
         self.health: dict[str, dict[str, api.Device]] = {}
         self.messages: dict[str, int] = {}
         self.registrations: list[str] = []
-        self.refuses_with = ""
+        self.rejects_with = ""
         self._keeps_all = int(release.partition(".")[2]) >= 37
         self._plugins: dict[str, list[_Plugin]] = {}
         self._in_use: dict[str, set[str]] = {}
@@ -158,8 +158,8 @@ class DeviceManager:
         return {"/v1beta1.Registration/Register": unary(self._register, api.RegisterRequest, api.Empty)}
 
     async def _register(self, request: api.RegisterRequest) -> api.Empty:
-        if self.refuses_with:
-            raise GRPCError(Status.UNKNOWN, self.refuses_with)
+        if self.rejects_with:
+            raise GRPCError(Status.UNKNOWN, self.rejects_with)
         if request.version != _VERSION:
             raise GRPCError(
                 Status.UNKNOWN,

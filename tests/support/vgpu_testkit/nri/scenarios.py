@@ -181,7 +181,7 @@ async def _must_fail(call: Awaitable[object], reason: str) -> None:
         if reason in str(rejection.message):
             return
         raise
-    raise AssertionError(f"not refused: {reason}")
+    raise AssertionError(f"not rejected: {reason}")
 
 
 def _partition_config(manager: Path) -> Path:

@@ -28,7 +28,7 @@ class EagerSteps(Steps):
         with pytest.raises(PluginRefused, match="whose partition was created without NRI for") as rejection:
             await self._node.runtime.create(place.pod, self._spec(place))
         assert rejection.value.code is Code.FAILED_PRECONDITION
-        self._tally["create refused, no partition"] += 1
+        self._tally["create rejected, no partition"] += 1
         self._stage.check_unchanged(before)
 
     async def prepare_shared(self, claim: Manifest, places: Sequence[Place]) -> None:
@@ -39,7 +39,7 @@ class EagerSteps(Steps):
             KubeletCallFailed, match=r"without NRI its partitions are created at Prepare|can run concurrently and share"
         ):
             await self._node.prepare(claim)
-        self._tally["prepare refused, shared"] += 1
+        self._tally["prepare rejected, shared"] += 1
         self._stage.check_unchanged(before)
 
     async def register_by_uuid(self, tracked: Tracked) -> None:

@@ -71,7 +71,7 @@ class Stage:
         if self.victim is None:
             after = self.stamps()
             changed = {path for path in before.keys() | after.keys() if before.get(path) != after.get(path)}
-            assert not changed, f"a refused call has changed {sorted(changed)}"
+            assert not changed, f"a rejected call has changed {sorted(changed)}"
 
     def note_prepared(self, claim: Manifest) -> None:
         """Notes that the claim is prepared. A repeated Prepare must have changed nothing."""

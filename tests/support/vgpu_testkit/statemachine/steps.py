@@ -77,8 +77,8 @@ class Steps:
             for added in () if running else self._stage.sizes.of_claim(claim):
                 added.may = (ExtensionState.ORPHANED,)
         except KubeletCallFailed as exc:
-            self._tally["unprepare refused"] += 1
-            _require(bool(running) and "is still running" in str(exc), f"refused to unprepare: {exc}")
+            self._tally["unprepare rejected"] += 1
+            _require(bool(running) and "is still running" in str(exc), f"unprepare was rejected: {exc}")
             self._stage.check_unchanged(before)
         else:
             assert not running, f"claim {claim.name} was unprepared under a running container"
@@ -93,8 +93,8 @@ class Steps:
         try:
             container = await self._node.runtime.create(place.pod, spec)
         except RefusedConfig as exc:
-            self._tally["create refused, not prepared"] += 1
-            _require(place.claim.uid not in self._model.specs, f"prepared, and refused: {exc}")
+            self._tally["create rejected, not prepared"] += 1
+            _require(place.claim.uid not in self._model.specs, f"prepared, and rejected: {exc}")
             return None
         except PluginRefused as exc:
             self._check_create_rejection(exc, rivals=rivals, before=before)
@@ -116,8 +116,8 @@ class Steps:
             return
         except PluginRefused as exc:
             is_of_before = tracked.preparation != self._model.preparations[tracked.place.claim.uid]
-            _require(is_of_before or self._stage.may_fail(self._node.dra), f"the start was refused: {exc}")
-            self._tally["start refused"] += 1
+            _require(is_of_before or self._stage.may_fail(self._node.dra), f"the start was rejected: {exc}")
+            self._tally["start rejected"] += 1
             self._stage.note_told(tracked, Status.STOPPED)
             return
         self._tally["started"] += 1
@@ -187,7 +187,7 @@ class Steps:
     async def ensure_late(self, tracked: Tracked) -> None:
         """EnsurePartition of a released container comes to dra-plugin after its release."""
         before = self._stage.stamps()
-        self._tally["late ensure refused"] += 1
+        self._tally["late ensure rejected"] += 1
         rejection = await _rejection(self._node.calls.ensure(_shown(tracked.container), session=self._stage.session))
         assert rejection.status is Code.ABORTED, rejection
         self._stage.check_unchanged(before)
@@ -201,10 +201,10 @@ class Steps:
     def _check_create_rejection(self, exc: PluginRefused, *, rivals: list[Tracked], before: dict[str, Stamp]) -> None:
         if self._stage.victim is self._node.dra:
             return
-        self._tally["create refused, held" if self._node.dra.is_up else "create refused, dra-plugin away"] += 1
+        self._tally["create rejected, held" if self._node.dra.is_up else "create refused, dra-plugin unavailable"] += 1
         assert self._node.nri.is_up or self._stage.victim is self._node.nri
         if self._node.dra.is_up:
-            assert any(tracked.is_holder for tracked in rivals), f"refused, and nobody holds its requests: {exc}"
+            assert any(tracked.is_holder for tracked in rivals), f"rejected, and nobody holds its requests: {exc}"
             assert exc.code is Code.FAILED_PRECONDITION, exc
             assert _HELD in str(exc)
         else:
@@ -269,7 +269,7 @@ async def _rejection(call: Coroutine[Any, Any, Any]) -> GRPCError:
         await call
     except GRPCError as exc:
         return exc
-    raise AssertionError("not refused")
+    raise AssertionError("not rejected")
 
 
 def _shown(container: LightContainer) -> partitions.Container:

@@ -83,7 +83,7 @@ def new_pair() -> KeyPair:
 
 
 @asynccontextmanager
-async def served(folder: Path, judges: Mapping[str, AdmissionHandler], limits: Limits | None = None) -> AsyncIterator[Served]:
+async def served(folder: Path, handlers: Mapping[str, AdmissionHandler], limits: Limits | None = None) -> AsyncIterator[Served]:
     """Serves these handlers during the block, each at the path that has its name. There is no API server."""
 
     async def connect() -> Any:
@@ -95,7 +95,7 @@ async def served(folder: Path, judges: Mapping[str, AdmissionHandler], limits: L
     async def subject_at(path: str) -> str:
         return path.removeprefix("/")
 
-    server = AdmissionServer(judges, subject_at, metrics, known, limits)
+    server = AdmissionServer(handlers, subject_at, metrics, known, limits)
     known.set()
     listener = open_listener("127.0.0.1:0", None)
     host, port = listener.getsockname()
@@ -122,7 +122,7 @@ async def served(folder: Path, judges: Mapping[str, AdmissionHandler], limits: L
             await certificates.wait_loaded()
             async with run.background_tasks({"reviews": server.serve(listener, certificates.context)}):
                 yield found
-    for subject in judges:
+    for subject in handlers:
         if metrics.registry.get_sample_value("vgpu_webhook_reviews_total", {"subject": subject, "answer": "failed"}):
             watched.report(watched.Failure(service="webhook", text=f"a failed review of {subject}; see the captured output"))
 

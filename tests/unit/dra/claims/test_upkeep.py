@@ -83,11 +83,11 @@ def test_failed_background_job_is_reported_and_can_be_requested_again() -> None:
 
 def test_trash_that_cannot_be_emptied_is_logged_once(node: DraTree) -> None:
     trash = StuckTrash(node)
-    keeper = housekeeping(node, trash)
+    upkeep = housekeeping(node, trash)
 
     with capture_logs() as lines:
         for _ in range(4):
-            keeper.empty_trash_soon()
+            upkeep.empty_trash_soon()
             assert trash.passes.acquire(timeout=PATIENCE_S)
 
     said = {"entry": "old.00112233", "reason": "cannot remove /trash/old: EIO (I/O error)", "log_level": "error"}
@@ -114,11 +114,11 @@ async def test_cdi_file_that_cannot_be_restored_is_logged_once(node: DraTree, fa
     node.claims.prepare(ALLOCATION, asked_at_s=1000.0)
     before = node.snapshot()
     (node.root / "driver/usr/lib64/libcuda.so.550.90.07").unlink()
-    keeper = housekeeping(node)
+    upkeep = housekeeping(node)
 
     with capture_logs() as lines:
         for _ in range(faults):
-            keeper._restore()
+            upkeep._restore()
 
     assert [line["event"] for line in lines] == ["cannot restore claim files"]
     assert node.snapshot() == before
@@ -135,28 +135,28 @@ def _prepare_three_on_one_gpu(node: DraTree) -> list[ClaimUid]:
 def test_idle_round_builds_one_spec_per_gpu_and_still_restores_every_record(
     node: DraTree, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    uids, keeper, built = _prepare_three_on_one_gpu(node), housekeeping(node), []
-    keeper._restore()
+    uids, upkeep, built = _prepare_three_on_one_gpu(node), housekeeping(node), []
+    upkeep._restore()
     claim_spec = node.node.claim_spec
     monkeypatch.setattr(node.node, "claim_spec", lambda record, gpus: built.append(record.claim.uid) or claim_spec(record, gpus))
 
     for _ in uids:
-        keeper._restore()
+        upkeep._restore()
     assert sorted(built) == uids
 
     for _ in uids:
         Path(node.agent.record(uids[1])).unlink()
-        keeper._restore()
+        upkeep._restore()
         assert Path(node.agent.record(uids[1])).exists()
 
 
 def test_changed_device_nodes_reach_all_shares_of_a_gpu_in_one_round(node: DraTree) -> None:
     _prepare_three_on_one_gpu(node)
     node.node.rules = replace(node.node.rules, share_capabilities=WHOLE_DRIVER)
-    keeper = housekeeping(node)
-    keeper._restore()
+    upkeep = housekeeping(node)
+    upkeep._restore()
 
     (node.dev_root / "nvidia-modeset").touch()
-    keeper._restore()
+    upkeep._restore()
 
     assert cdi_file(node).read_text().count('"path":"/dev/nvidia-modeset"') == 3

@@ -188,8 +188,8 @@ def test_containers_of_a_documented_example_find_their_limits_in_kubelets_order(
     assert found == (own if way == TOLD else joined)
 
 
-@pytest.mark.parametrize(("way", "is_refused"), [(LAZY, False), (EAGER, True)])
-def test_containers_connected_only_through_a_third_stay_exclusive_in_a_shared_partition(way: str, is_refused: bool) -> None:
+@pytest.mark.parametrize(("way", "is_rejected"), [(LAZY, False), (EAGER, True)])
+def test_containers_connected_only_through_a_third_stay_exclusive_in_a_shared_partition(way: str, is_rejected: bool) -> None:
     """kubelet runs them one after the other; where the first has not ended yet the second has no limits of its own."""
     containers = (init("first", 0, "a"), init("second", 1, "b"), app("app", WHOLE))
     claim = CaseClaim(number=0, gpus={"a": (1,), "b": (5,)})
@@ -201,5 +201,5 @@ def test_containers_connected_only_through_a_third_stay_exclusive_in_a_shared_pa
 
         life.create(containers[1])
 
-        assert life.model.attempts[-1].is_alive is not is_refused
+        assert life.model.attempts[-1].is_alive is not is_rejected
         truths.check(life)

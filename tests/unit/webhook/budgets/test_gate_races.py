@@ -52,13 +52,13 @@ class Link:
 class World:
     """Tenants, kube-controller-manager and the scheduler. Some writes are lost."""
 
-    def __init__(self, bench: Bench, dice: random.Random, judges: list[BudgetValidator]) -> None:
+    def __init__(self, bench: Bench, dice: random.Random, validators: list[BudgetValidator]) -> None:
         self.peak_gib = 0
         self._server = bench.server
         self._time = bench.time
         self._dice = dice
         self._allocated_gib: dict[str, int] = {}
-        self._validators = judges
+        self._validators = validators
 
     async def live(self, name: str) -> None:
         """One pod, from its creation to its deletion."""

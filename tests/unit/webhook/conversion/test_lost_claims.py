@@ -23,7 +23,7 @@ class Admission:
     def __init__(self, bench, mark):
         self.bench, self.mark = bench, f"manager.nvidia.com/{mark}"
         is_short = mark == "short-form"
-        self.judge = (
+        self.converter = (
             ShortFormConverter(bench.api, bench.view, None) if is_short else LegacyConverter(bench.api, bench.view, unit_mib=1)
         )
         self.memory, self.count, self._unit = (MEMORY, COUNT, "Mi") if is_short else (GPUMEM, GPU, "")
@@ -36,7 +36,7 @@ class Admission:
         return {self.memory: f"{amount}{self._unit}"}
 
     async def answer(self, document):
-        return await self.judge.judge(creation("pods", document))
+        return await self.converter.judge(creation("pods", document))
 
     async def mutated(self, document):
         answer = await self.answer(document)
@@ -47,7 +47,7 @@ class Admission:
         async def quota(_):
             return AdmissionResponse(warnings=("the quota was checked",))
 
-        answer = await self.judge.validate_final(quota, creation("pods", document))
+        answer = await self.converter.validate_final(quota, creation("pods", document))
         assert bool(answer.refusals) != bool(answer.warnings)
         return answer.refusals
 
@@ -339,7 +339,7 @@ async def test_resize_ignores_only_the_defaults(admission):
     resized = admission.limit_range(admission.mib(300))(stored)
     other = with_defaults(admission.mib(400), stored)
 
-    answers = [await admission.judge.judge(update("pods/resize", stored, document)) for document in (resized, other)]
+    answers = [await admission.converter.judge(update("pods/resize", stored, document)) for document in (resized, other)]
 
     assert (patched(resized, answers[0].patch), answers[0].warnings) == (stored, ())
     assert answers[1].patch == ()
@@ -349,7 +349,7 @@ async def test_resize_keeps_a_default_cpu_limit(admission):
     stored = await admission.mutated(pod(box("main", admission.mib(768))))
     resized = admission.limit_range(admission.mib(300) | {"cpu": "2"})(stored)
 
-    answer = await admission.judge.judge(update("pods/resize", stored, resized))
+    answer = await admission.converter.judge(update("pods/resize", stored, resized))
 
     assert patched(resized, answer.patch) == with_defaults({"cpu": "2"}, stored)
 
@@ -358,7 +358,7 @@ async def test_resize_keeps_a_default_that_the_stored_pod_has(admission):
     limit_ranger = admission.limit_range({admission.memory: "0"})
     stored = limit_ranger(await admission.mutated(pod(box("main", admission.mib(768)))))
 
-    answer = await admission.judge.judge(update("pods/resize", stored, stored))
+    answer = await admission.converter.judge(update("pods/resize", stored, stored))
 
     assert (answer.refusals, patched(stored, answer.patch)) == ((), stored)
 
@@ -370,14 +370,14 @@ async def test_resize_to_the_amount_of_a_default_gets_a_warning_if_that_is_a_cha
     sent = {"f:containers": {'k:{"name":"main"}': {"f:resources": {"f:limits": {f"f:{admission.memory}": {}}}}}}
     resized["metadata"]["managedFields"] = [{"subresource": "resize", "fieldsV1": {"f:spec": sent}}]
 
-    assert (await admission.judge.judge(update("pods/resize", stored, resized))).warnings == expected
+    assert (await admission.converter.judge(update("pods/resize", stored, resized))).warnings == expected
 
 
 async def test_resize_is_retried_if_the_defaults_are_unknown(admission):
     stored = await admission.mutated(pod(box("main", admission.mib(768))))
     admission.bench.server.failures["list limitranges"] = 403
 
-    answer = await admission.judge.judge(update("pods/resize", stored, stored))
+    answer = await admission.converter.judge(update("pods/resize", stored, stored))
 
     assert answer.refusals == (Mentions("cannot read the LimitRanges of namespace lab"),)
 
@@ -388,6 +388,6 @@ async def test_update_keeps_what_admission_plugins_left_in_the_stored_pod(admiss
     stored["spec"] |= {"nodeSelector": {"gpu": "on"}, "tolerations": [{"key": admission.memory, "operator": "Exists"}]}
 
     for document in (manifest, stored):
-        answer = await admission.judge.judge(update("pods", stored, document))
+        answer = await admission.converter.judge(update("pods", stored, document))
 
         assert (answer.refusals, patched(document, answer.patch)) == ((), stored)
