@@ -130,7 +130,11 @@ def _check_preemption(site: Site) -> None:
     site.create(plain_pod("urgent", OTHER_NODE, gpus=6))
 
     site.wait_ready("urgent")
-    assert "low" not in site.pods()
+    # The scheduler stops counting a pod once it has ended. kubelet deletes the object later.
+    if victim := site.pods().get("low"):
+        assert "deletionTimestamp" in victim["metadata"]
+        assert victim["status"]["phase"] in {"Failed", "Succeeded"}
+    wait_until(lambda: "low" not in site.pods(), "the victim is removed")
     kubectl(site.cluster, "delete", "pod", "urgent")
 
 
