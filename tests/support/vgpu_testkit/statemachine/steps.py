@@ -201,7 +201,7 @@ class Steps:
     def _check_create_rejection(self, exc: PluginRefused, *, rivals: list[Tracked], before: dict[str, Stamp]) -> None:
         if self._stage.victim is self._node.dra:
             return
-        self._tally["create rejected, held" if self._node.dra.is_up else "create refused, dra-plugin unavailable"] += 1
+        self._tally["create rejected, held" if self._node.dra.is_up else "create rejected, dra-plugin unavailable"] += 1
         assert self._node.nri.is_up or self._stage.victim is self._node.nri
         if self._node.dra.is_up:
             assert any(tracked.is_holder for tracked in rivals), f"rejected, and nobody holds its requests: {exc}"
