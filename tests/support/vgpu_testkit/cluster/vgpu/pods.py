@@ -19,7 +19,7 @@ from vgpu_simulator.cluster import cgroups
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.containerd.cri import Cri
-from vgpu_simulator.polling import wait_until
+from vgpu_simulator.polling import NotSettled, wait_until
 from vgpu_testkit.cluster.pods import PODS, container_ids, delete_pods
 from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
@@ -210,7 +210,11 @@ class Namespace:
             (status,) = self.pod(name)["status"]["containerStatuses"]
             return bool(status["restartCount"] == count and "running" in status["state"])
 
-        wait_until(holds, f"{name} was restarted {count} times")
+        try:
+            wait_until(holds, f"{name} was restarted {count} times")
+        except NotSettled as error:
+            error.add_note("\n".join(self.story(name)))
+            raise
 
     def processes(self, name: str) -> list[int]:
         """The host PIDs of the pod's containers, ascending."""
