@@ -22,9 +22,6 @@ from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.webhook import two_webhooks
 from vgpu_testkit.webhook.slices import gpu, slice_of
 
-# Under the bursts of these tests a review can miss its deadline. It is then rejected, and `create_retrying` retries.
-pytestmark = pytest.mark.expects_traceback("; retry")
-
 _POLICY = Path(__file__).parents[2] / "deploy/kustomize/components/webhook/budgets.yaml"
 _TEAM = "team-a"
 _SPACE = f"/api/v1/namespaces/{_TEAM}"

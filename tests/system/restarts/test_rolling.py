@@ -15,7 +15,7 @@ import pytest
 from vgpu_simulator.kubelet.values import CallFailed, KubeletRefusal
 from vgpu_simulator.node.manifests import Manifest
 from vgpu_simulator.pods import ContainerSpec, Pod, PodSpec
-from vgpu_testkit.containerd.vgpu_node import until
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.dra.bench import DRIVER, Container, DraBench, half_a_gpu
 from vgpu_testkit.faults import trees
 from vgpu_testkit.statemachine.light_node import LightNode
@@ -107,7 +107,7 @@ async def _register_until(over: asyncio.Event, answered: asyncio.Event, node: Li
 
 async def _next_answer(answered: asyncio.Event) -> None:
     answered.clear()
-    await until(answered.is_set, "registry answers a further registration")
+    await asyncio.wait_for(answered.wait(), PATIENCE_S)
 
 
 async def _roll(bench: DraBench, pod_uid: str, end: signal.Signals) -> None:

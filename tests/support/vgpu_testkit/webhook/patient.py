@@ -1,4 +1,4 @@
-"""Runs the webhook with long deadlines, so that a busy machine gives the same early hints as an idle one: `python -P FILE`."""
+"""Runs the webhook with long deadlines, so that a busy machine gives the same responses as an idle one: `python -P FILE`."""
 
 from functools import partial
 

@@ -61,13 +61,10 @@ def two_webhooks(cluster: Cluster, *arguments: str) -> Iterator[None]:
     They have long deadlines, so that the machine's load decides no result: a review that times out can leave its reservation in a
     budget for 90 s.
     """
-    documents = _configurations(_MANIFESTS)
-    for document in documents:
-        document["webhooks"] = [{**entry, "timeoutSeconds": 30} for entry in document["webhooks"]]
     with (
         _running(cluster, 0, arguments, _PATIENT),
         _running(cluster, 1, arguments, _PATIENT),
-        _asked(cluster, _TURNS, documents),
+        _asked(cluster, _TURNS, _with_long_timeouts(_configurations(_MANIFESTS))),
     ):
         yield
 
@@ -107,7 +104,7 @@ def hints_webhooks(cluster: Cluster, *arguments: str) -> Iterator[HintReplicas]:
     """
     packing, *others = _configurations((_PACKING, *_MANIFESTS))
     (addition,) = yaml.safe_load((_NODE_HINTS / "entry.yaml").read_text())
-    packing["webhooks"] = [{**entry, "timeoutSeconds": 30} for entry in (*packing["webhooks"], addition["value"])]
+    packing["webhooks"].append(addition["value"])
     with ExitStack() as stack:
         for document in yaml.safe_load_all((_NODE_HINTS / "rbac.yaml").read_text()):
             if collection := _POLICIES.get(document["kind"]):
@@ -116,7 +113,7 @@ def hints_webhooks(cluster: Cluster, *arguments: str) -> Iterator[HintReplicas]:
         replicas = HintReplicas(cluster, stack, arguments)
         for number in range(len(_TURNS)):
             replicas.start(number)
-        stack.enter_context(_asked(cluster, _TURNS, (packing, *others)))
+        stack.enter_context(_asked(cluster, _TURNS, _with_long_timeouts((packing, *others))))
         wait_until(lambda: _steers_pods(cluster), "the API server calls the packing webhook")
         yield replicas
 
@@ -200,6 +197,13 @@ def _is_ready(cluster: Cluster, process: subprocess.Popen[bytes], probes: str, l
 def _configurations(manifests: Sequence[Path]) -> list[Object]:
     documents = (document for path in manifests for document in yaml.safe_load_all(path.read_text()))
     return [document for document in documents if document["kind"] in _COLLECTIONS]
+
+
+def _with_long_timeouts(configurations: Sequence[Object]) -> list[Object]:
+    return [
+        {**configuration, "webhooks": [{**entry, "timeoutSeconds": 30} for entry in configuration["webhooks"]]}
+        for configuration in configurations
+    ]
 
 
 @contextmanager

@@ -71,11 +71,11 @@ def _examine_node_pools(api: Api, installation: Installation, pools: Sequence[Do
         yield from karpenter.check_limits(our_pools)
         if our_pools and not gpu_stacks.serves_plain_pods(api.list_all("deviceclasses")):
             yield from karpenter.check_open_to_plain_pods(our_pools)
-    if consolidating := karpenter.select_consolidating(by_pool, pools):
+    if consolidating := karpenter.select_consolidating(pools, by_pool):
         with_counters = karpenter.nodes_with_counters(api.in_full().list_all("resourceslices"))
         has_dra = karpenter.reads_claims(api.list_everywhere("deployments"))
-        yield from karpenter.check_consolidation(pools, consolidating, with_counters, has_dra=has_dra)
-        nodes = {name for names in consolidating.values() for name in names}
+        yield from karpenter.check_consolidation(consolidating, by_pool, with_counters, has_dra=has_dra)
+        nodes = {name for pool in consolidating for name in by_pool[pool["metadata"]["name"]]}
         yield from karpenter.check_unmovable_claims(api.in_full().list_all("resourceclaims"), nodes)
 
 

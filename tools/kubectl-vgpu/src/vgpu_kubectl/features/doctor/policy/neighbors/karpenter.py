@@ -81,10 +81,9 @@ def nodes_with_counters(slices: Iterable[Document]) -> set[str]:
     }
 
 
-def select_consolidating(nodes: Mapping[str, Collection[str]], pools: Iterable[Document]) -> dict[str, Collection[str]]:
-    """Returns the entries of `nodes`, which are by NodePool, that could become fewer. Karpenter cannot replace a single node."""
-    dynamic = {_name(pool) for pool in pools if not _is_static(pool)}
-    return {pool: names for pool, names in nodes.items() if pool in dynamic and len(names) > 1}
+def select_consolidating(pools: Iterable[Document], nodes: Mapping[str, Collection[str]]) -> list[Document]:
+    """Returns the NodePools whose `nodes` could become fewer. Karpenter cannot replace a single node."""
+    return [pool for pool in pools if not _is_static(pool) and len(nodes.get(_name(pool), ())) > 1]
 
 
 def check_consolidation(
@@ -95,9 +94,7 @@ def check_consolidation(
     `has_dra` is the result of `reads_claims`.
     """
     for pool in sorted(pools, key=_name):
-        if not (names := sorted(nodes.get(_name(pool), ()))):
-            continue
-        remedies = []
+        names, remedies = sorted(nodes[_name(pool)]), []
         if any(name in with_counters for name in names):
             remedies.append("publish only shares on these nodes (the Helm value sharesOnly=true, or deviceKind: vgpu)")
         if fields.mapping(pool, "spec", "disruption").get("consolidationPolicy") == "WhenEmpty":
