@@ -1,5 +1,7 @@
 """What preemption remembers of objects that come and go."""
 
+import pytest
+
 from vgpu_testkit.kubectl.scheduling import share
 from vgpu_testkit.preemption.world import WHOLE, World
 
@@ -84,3 +86,21 @@ def test_nothing_remains_of_deleted_objects():
         {},
         {},
     )
+
+
+@pytest.mark.parametrize(("selector", "tainted"), [({"pool": "a"}, ["a"]), ({"device": "vgpu-0"}, ["a", "b"])])
+def test_taint_rule_comes_and_goes_on_its_nodes_and_the_others_are_not_parsed_again(selector, tainted):
+    inventory = World("a", "b").inventory
+    rule = {"spec": {"deviceSelector": selector, "taint": {"key": "x", "effect": "NoSchedule"}}}
+
+    def devices():
+        return {name: inventory.devices(node) for name, node in inventory.nodes.items()}
+
+    before = devices()
+    inventory.note_taint_rule(("", "drain"), None, rule)
+    during = devices()
+    inventory.note_taint_rule(("", "drain"), rule, None)
+
+    assert [name for name in "ab" if any(device.taints for device in during[name])] == tainted
+    assert [name for name in "ab" if during[name] is not before[name]] == tainted
+    assert [device for found in devices().values() for device in found if device.taints] == []

@@ -13,6 +13,7 @@ from decimal import Decimal
 from functools import lru_cache
 from typing import NamedTuple
 
+from vgpu_kube import fields
 from vgpu_kube.cel import matching
 from vgpu_kube.documents import Document
 from vgpu_kube.requests import spreading
@@ -90,6 +91,12 @@ def _device(spec: Document, document: Document, pool: Pool, taint_rules: Sequenc
 def selects_device(selector: Document | None, name: DeviceId) -> bool:
     """Whether the deviceSelector of a DeviceTaintRule matches. None matches nothing."""
     return selector is not None and all(selector.get(key, value) == value for key, value in name._asdict().items())
+
+
+def pools_of_rules(pools: Iterable[str], *rules: Document | None) -> list[str]:
+    """Returns those of the pools in which these DeviceTaintRules can select a device."""
+    named = {fields.mapping(rule, "spec", "deviceSelector").get("pool") for rule in rules if rule}
+    return [pool for pool in pools if None in named or pool in named]
 
 
 @lru_cache(maxsize=1024)  # equal devices share these values, which saves most of the memory in a large cluster

@@ -19,7 +19,7 @@ from vgpu_kube.requests.hardware import Hardware, SliceDevices, read_slice
 from vgpu_kube.scheduling import holds
 from vgpu_kube.scheduling.capacity import Amounts, read_amounts
 from vgpu_kube.scheduling.claims import read_allocations
-from vgpu_kube.scheduling.devices import PoolDevice, read_devices
+from vgpu_kube.scheduling.devices import PoolDevice, pools_of_rules, read_devices
 from vgpu_kube.scheduling.groups import UNREADABLE, Group
 from vgpu_kube.scheduling.volumes import Storage
 from vgpu_state import driver
@@ -179,8 +179,8 @@ class Inventory:
 
     def note_taint_rule(self, key: Key, before: Document | None, now: Document | None) -> None:
         self._taint_rules.note(key, before, now)
-        for node in self.nodes.values():
-            node.parsed = None
+        for name in pools_of_rules(self.nodes, before, now):
+            self.nodes[name].parsed = None
 
     def note_claim(self, key: Key, before: Claim | None, now: Claim | None) -> None:
         self.claims.note(key, before, now)

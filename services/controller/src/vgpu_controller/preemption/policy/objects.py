@@ -144,7 +144,7 @@ def read_pod(pod: Document) -> Pod:
         name=metadata["name"],
         node=sys.intern(spec.get("nodeName") or fields.status(pod).get("nominatedNodeName") or ""),
         priority=spec.get("priority") or 0,
-        created=metadata.get("creationTimestamp") or "",
+        created=sys.intern(metadata.get("creationTimestamp") or ""),
         labels=_shared(tuple(fields.labels(pod).items())),
         requests=requests,
         host_ports=tuple((port.get("protocol", "TCP"), port["hostPort"]) for port in ports),

@@ -7,11 +7,10 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from vgpu_kube import fields
 from vgpu_kube.cluster.kept import Slice
 from vgpu_kube.scheduling.capacity import ZERO, read_amounts
 from vgpu_kube.scheduling.claims import DeviceUse, read_allocations
-from vgpu_kube.scheduling.devices import PoolDevice, read_devices
+from vgpu_kube.scheduling.devices import PoolDevice, pools_of_rules, read_devices
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
 from vgpu_webhook.packing.hints.policy.pods import VOLUMES, Pod
@@ -56,8 +55,7 @@ class Inventory:
         self._taint_rules.pop(key, None)
         if now:
             self._taint_rules[key] = now
-        pools = {fields.mapping(rule, "spec", "deviceSelector").get("pool") for rule in (before, now) if rule}
-        for name in [name for name in self._nodes if None in pools or name in pools]:
+        for name in pools_of_rules(self._nodes, before, now):
             self._change(name).devices = None
 
     def note_claim(self, key: Key, before: Document | None, now: Document | None) -> None:
