@@ -201,7 +201,7 @@ class _Search:
         for request in alternatives:
             candidates = self._candidates(request)
             count = request.asked.count or len(candidates)
-            if request.asked.count:
+            if request.asked.count > 1:  # otherwise `_choose` can stop at the first that is available
                 candidates = [
                     candidate
                     for candidate in candidates

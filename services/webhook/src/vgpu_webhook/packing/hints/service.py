@@ -82,8 +82,7 @@ class NodeHints:
                 await plan_all(planner)  # It takes seconds on a large cluster, for which no review should wait.
                 self._early = EarlyHints(planner, pods, claims, self._has_news)
                 _log.info("this replica writes node hints")
-                async with run.background_tasks({f"hint writer {number}": self._work(planner) for number in range(_WRITERS)}):
-                    await asyncio.Future()
+                await self._work(planner)
         finally:
             self._early = None
             claims.listeners.remove(note_claim)
@@ -139,15 +138,29 @@ class NodeHints:
         return read_claim(spec, requests, {name: self._cluster.selectors_of_class(name) or () for name in classes})
 
     async def _work(self, planner: Planner) -> None:
+        """Runs the planner's steps while a writer is free, so that each write is decided just before it is sent."""
+        writers = asyncio.Semaphore(_WRITERS)
+        async with asyncio.TaskGroup() as writes:
+            while True:
+                await writers.acquire()
+                write = await self._next_write(planner)
+                writes.create_task(self._write_or_retry(planner, write)).add_done_callback(lambda _: writers.release())
+
+    async def _next_write(self, planner: Planner) -> HintWrite:
         while True:
             if not planner.has_work:
                 self._has_news.clear()
                 await self._has_news.wait()
-            elif (write := planner.step()) is None:
+            elif write := planner.step():
+                return write
+            elif planner.has_work:
                 await asyncio.sleep(0)  # reviews are answered between the steps
-            elif not await self._write(write):
-                await asyncio.sleep(_RETRY_S)
-                planner.reconsider(write.pod)
+
+    async def _write_or_retry(self, planner: Planner, write: HintWrite) -> None:
+        if not await self._write(write):
+            await asyncio.sleep(_RETRY_S)
+            planner.reconsider(write.pod)
+        self._has_news.set()
 
     async def _write(self, write: HintWrite) -> bool:
         """Writes a hint, and returns False if that must be retried.

@@ -304,13 +304,13 @@ class Planner:
             self._drop(key)
         if key not in self._hints and demand and has_volumes:
             self._misses = {name: times for name, times in self._misses.items() if self._clock() < times[-1] + _SUSPENSION_S}
-            rooms = (room for room in self._rooms.values() if not self._is_suspended(room.name))
             self._unhinted.discard(key)
 
             def is_allowed(room: NodeCapacity) -> bool:
-                return has_volumes(room.node) and self._unhinted.allows(room.with_hint(pod.requests, (), arrival))
+                is_usable = not self._is_suspended(room.name) and has_volumes(room.node)
+                return is_usable and self._unhinted.allows(room.with_hint(pod.requests, (), arrival))
 
-            if room := demand.choose(rooms, pod.requests, waiting.placement, is_allowed):
+            if room := demand.choose(self._rooms.values(), pod.requests, waiting.placement, is_allowed):
                 self._hints[key] = _Hint(node=room.name, demand=demand, is_stored=room.name == waiting.nominated)
                 self._rooms[room.name] = room.with_hint(pod.requests, demand.allocate(room) or (), arrival)
         if key in self._hints:

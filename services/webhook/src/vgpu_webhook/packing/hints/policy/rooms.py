@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from operator import attrgetter
 from typing import NamedTuple
-from weakref import WeakKeyDictionary
 
 from vgpu_kube import fields
 from vgpu_kube.requests.asked import Kind
@@ -77,6 +77,11 @@ class NodeCapacity:
     def free_gpus(self) -> float:
         return round(sum(gpu.free for gpu in self.gpus.values()), 6)
 
+    @cached_property
+    def order(self) -> tuple[bool, float, str]:
+        """Sorts the nodes in use before the empty ones, and each kind by its free GPUs."""
+        return not self.uses, self.free_gpus, self.name
+
     def has_room(self, requests: Amounts) -> bool:
         """Whether enough is free of each resource that the node has."""
         return all(amount <= self.free[name] for name, amount in requests.items() if self.allocatable.get(name))
@@ -104,7 +109,8 @@ class DeviceDemand:
     def __init__(self, claims: Sequence[Claim]) -> None:
         self._claims = claims
         self._requests = [request for claim in claims for request, *_ in claim]
-        self._after: WeakKeyDictionary[NodeCapacity, NodeCapacity | None] = WeakKeyDictionary()
+        self._too_full: dict[str, NodeCapacity] = {}  # by name, the last state of each node in which the claims did not fit
+        self._fitting: dict[str, tuple[NodeCapacity, NodeCapacity]] = {}  # the last in which they did, and what they leave
         self._allocations: dict[object, tuple[Sequence[PoolDevice], list[DeviceUse] | None]] = {}
 
     @property
@@ -139,19 +145,23 @@ class DeviceDemand:
         """Of the fullest allowed nodes on which the pod fits, the one where it wastes least. An empty node is the last resort."""
         candidates: list[tuple[float, float, int, NodeCapacity]] = []
         searches = 0
-        for room in sorted(rooms, key=lambda room: (not room.uses, room.free_gpus, room.name)):
+        open_rooms = [room for room in rooms if self._too_full.get(room.name) is not room]
+        for room in sorted(open_rooms, key=attrgetter("order")):
             if searches == _MAX_SEARCHES or len(candidates) == _MAX_CANDIDATES or (candidates and not room.uses):
                 break
-            if room not in self._after and not self._may_fit(room):
-                self._after[room] = None
-            if self._after.get(room, room) is None or not room.admits(requests, placement) or not is_allowed(room):
+            searched, after = self._fitting.get(room.name, (None, room))
+            if searched is not room and not self._may_fit(room):
+                self._too_full[room.name] = room
                 continue
-            if room not in self._after:
+            if not (room.admits(requests, placement) and is_allowed(room)):
+                continue
+            if searched is not room:
                 searches += 1
-                uses = self.allocate(room)
-                self._after[room] = None if uses is None else room.after({}, uses)
-            if after := self._after[room]:
-                candidates.append((_waste(room, after, requests), after.free_gpus, len(candidates), room))
+                if (uses := self.allocate(room)) is None:
+                    self._too_full[room.name] = room
+                    continue
+                _, after = self._fitting[room.name] = room, room.after({}, uses)
+            candidates.append((_waste(room, after, requests), after.free_gpus, len(candidates), room))
         return min(candidates)[-1] if candidates else None
 
     def _search(self, room: NodeCapacity) -> list[DeviceUse] | None:

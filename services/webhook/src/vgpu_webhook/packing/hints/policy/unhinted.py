@@ -9,7 +9,6 @@ Source: addGENominatedPods in kubernetes pkg/scheduler/framework/runtime/framewo
 
 from __future__ import annotations
 
-import json
 from bisect import bisect_left, insort
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -69,7 +68,7 @@ class Unhinted:
         self._pods: dict[Key, tuple[str, Arrival]] = {}
 
     def add(self, key: Key, requests: Amounts, waiting: Waiting, arrival: Arrival, state: State) -> None:
-        needs = json.dumps([requests, waiting.placement["spec"], waiting.has_devices, waiting.counts_pods, state], default=str)
+        needs = repr((requests, waiting.placement["spec"], waiting.has_devices, waiting.counts_pods, state.name))
         if self._pods.get(key) != (needs, arrival):
             self.discard(key)
             group = self._groups.setdefault(needs, _Group(requests=requests, waiting=waiting, state=state))
