@@ -10,6 +10,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from vgpu_daemon import run
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.webhook.served import served
 from vgpu_webhook.admission import AdmissionResponse, Review
 from vgpu_webhook.packing.hints import forwarding
@@ -25,9 +26,12 @@ class _Leader:
 
     def __init__(self):
         self.reviews, self.response = [], FROM_LEADER
+        self.is_running = asyncio.Event()
+        self.is_running.set()
 
     async def __call__(self, review):
         self.reviews.append(review)
+        await self.is_running.wait()
         return self.response
 
 
@@ -109,14 +113,40 @@ async def test_pod_stays_unchanged_after_the_leader_has_exited_and_the_next_lead
             assert await proxy(REVIEW) == FROM_LEADER
 
 
-@pytest.mark.parametrize(("pause_s", "response"), [(600, AdmissionResponse()), (0, FROM_LEADER)], ids=["during", "after"])
-async def test_leader_that_has_timed_out_is_called_again_only_after_a_pause(server, monkeypatch, pause_s, response):
-    monkeypatch.setattr(forwarding, "_PAUSE_S", pause_s)
-    async with _standby(server) as proxy:
-        with monkeypatch.context() as patch, capture_logs() as logs:
-            patch.setattr(forwarding, "_TIMEOUT_S", 0)
-            assert await proxy(REVIEW) == AdmissionResponse()
-
-        assert await proxy(REVIEW) == response
-
+async def _time_out(proxy, leader, monkeypatch):
+    leader.is_running.clear()
+    with monkeypatch.context() as patch, capture_logs() as logs:
+        patch.setattr(forwarding, "_TIMEOUT_S", 0)
+        assert await proxy(REVIEW) == AdmissionResponse()
     assert _causes(logs) == ["no response within 0 s"]
+
+
+async def _wait_until_forwarded(proxy):
+    async with asyncio.timeout(PATIENCE_S):
+        while await proxy(REVIEW) != FROM_LEADER:
+            await asyncio.sleep(0.01)
+
+
+async def test_stalled_leader_is_not_called_until_its_late_response_arrives(server, leader, monkeypatch):
+    monkeypatch.setattr(forwarding, "_PAUSE_S", 600)
+    async with _standby(server) as proxy:
+        await _time_out(proxy, leader, monkeypatch)
+        assert await proxy(REVIEW) == AdmissionResponse()
+
+        leader.is_running.set()
+
+        await _wait_until_forwarded(proxy)
+    assert len(leader.reviews) == 2
+
+
+async def test_leader_that_never_responds_is_called_again_after_a_pause(server, leader, monkeypatch):
+    monkeypatch.setattr(forwarding, "_PAUSE_S", 0)
+    async with _standby(server) as proxy:
+        await _time_out(proxy, leader, monkeypatch)
+        monkeypatch.setattr(forwarding, "_PAUSE_S", 600)
+        stalled, leader.is_running = leader.is_running, asyncio.Event()
+        leader.is_running.set()
+
+        await _wait_until_forwarded(proxy)
+
+        stalled.set()

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
-import time
 from collections.abc import Callable
 from functools import lru_cache
 
@@ -22,7 +21,7 @@ _log = structlog.get_logger()
 
 _FORWARDED = "forwarded-"  # starts the UID of a review, so that two replicas never send it back and forth
 _TIMEOUT_S = 0.8  # The API server waits for 1 s.
-_PAUSE_S = 10.0  # After a timeout, so that an unreachable leader does not delay every pod.
+_PAUSE_S = 10.0  # The longest wait for a late response. Until it arrives, no further pod is delayed by that leader.
 
 
 class LeaderProxy:
@@ -37,7 +36,7 @@ class LeaderProxy:
     ) -> None:
         self._local, self._leader, self._path, self._fingerprint = local, leader, path, fingerprint
         self._session: aiohttp.ClientSession | None = None
-        self._paused = ("", 0.0)  # an address, and when it is tried again
+        self._overdue: dict[asyncio.Task[AdmissionResponse], str] = {}  # the address of each request that has timed out
         self._fault = Fault()
 
     async def serve(self) -> None:
@@ -47,20 +46,32 @@ class LeaderProxy:
                 await asyncio.Future()
             finally:
                 self._session = None
+                for request in self._overdue:
+                    request.cancel()
 
     async def __call__(self, review: Review) -> AdmissionResponse:
         """Returns the leader's patch. If the leader does not answer at once, the object stays unchanged."""
         address = self._leader()
         if not address or self._session is None or review.uid.startswith(_FORWARDED):
             return await self._local(review)
-        if address == self._paused[0] and time.monotonic() < self._paused[1]:
+        if address in self._overdue.values():
             return AdmissionResponse()
+        request = asyncio.create_task(self._ask(self._session, address, review))
+        await asyncio.wait([request], timeout=_TIMEOUT_S)
+        if request.done():
+            return request.result()
+        self._overdue[request] = address
+        request.add_done_callback(self._overdue.pop)
+        self._note_fault(address, f"no response within {_TIMEOUT_S:g} s")
+        return AdmissionResponse()
+
+    async def _ask(self, session: aiohttp.ClientSession, address: str, review: Review) -> AdmissionResponse:
+        """Returns the leader's response, or an empty one after a failure."""
         try:
-            async with asyncio.timeout(_TIMEOUT_S):
-                response = await self._forward(self._session, address, review)
+            async with asyncio.timeout(_TIMEOUT_S + _PAUSE_S):
+                response = await self._forward(session, address, review)
         except TimeoutError:
-            self._paused = address, time.monotonic() + _PAUSE_S
-            self._note_fault(address, f"no response within {_TIMEOUT_S:g} s")
+            pass  # logged when it became overdue
         except aiohttp.ClientResponseError as exc:  # Its text has the secret path.
             self._note_fault(address, f"HTTP status {exc.status}")
         except aiohttp.ServerFingerprintMismatch:

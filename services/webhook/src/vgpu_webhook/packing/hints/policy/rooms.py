@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -12,7 +11,7 @@ from typing import NamedTuple
 
 from vgpu_kube import fields
 from vgpu_kube.requests.asked import Kind
-from vgpu_kube.scheduling.allocator import Undecided, Usage, allocate
+from vgpu_kube.scheduling.allocator import Undecided, Usage, allocate_uses
 from vgpu_kube.scheduling.capacity import ZERO, Amounts
 from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request
 from vgpu_kube.scheduling.devices import PoolDevice
@@ -111,7 +110,6 @@ class DeviceDemand:
         self._requests = [request for claim in claims for request, *_ in claim]
         self._too_full: dict[str, NodeCapacity] = {}  # by name, the last state of each node in which the claims did not fit
         self._fitting: dict[str, tuple[NodeCapacity, NodeCapacity]] = {}  # the last in which they did, and what they leave
-        self._allocations: dict[object, tuple[Sequence[PoolDevice], list[DeviceUse] | None]] = {}
 
     @property
     def is_supported(self) -> bool:
@@ -125,15 +123,10 @@ class DeviceDemand:
         )
 
     def allocate(self, room: NodeCapacity) -> list[DeviceUse] | None:
-        """What the scheduler would allocate. None if the claims do not fit, or if that cannot be predicted.
-
-        Each change of a node validates all its hints again. In a burst, they pass through the same states of its GPUs each time.
-        """
-        uses = Counter((use.device, frozenset(use.consumed.items())) for use in room.uses)
-        state = room.name, frozenset(uses.items())
-        if state not in self._allocations or self._allocations[state][0] is not room.devices:
-            self._allocations[state] = room.devices, self._search(room)
-        return self._allocations[state][1]
+        """What the scheduler would allocate. None if the claims do not fit, or if that cannot be predicted."""
+        with suppress(Undecided):
+            return allocate_uses(self._claims, room.devices, room.uses)
+        return None
 
     def choose(
         self,
@@ -163,15 +156,6 @@ class DeviceDemand:
                 _, after = self._fitting[room.name] = room, room.after({}, uses)
             candidates.append((_waste(room, after, requests), after.free_gpus, len(candidates), room))
         return min(candidates)[-1] if candidates else None
-
-    def _search(self, room: NodeCapacity) -> list[DeviceUse] | None:
-        with suppress(Undecided):
-            if (devices := allocate(self._claims, room.devices, room.uses)) is not None:
-                pairs = zip((request for request in self._requests for _ in range(request.asked.count)), devices, strict=True)
-                return [
-                    DeviceUse(device.id, (device.is_shared and request.consumption(device)) or {}) for request, device in pairs
-                ]
-        return None
 
     def _may_fit(self, room: NodeCapacity) -> bool:
         """Whether the claims may fit. This is far faster than a search, and rejects most full nodes."""
