@@ -52,6 +52,23 @@ memory.freeze_heap()
 print(gc.isenabled(), gc.get_freeze_count() > 1000)
 """
 
+_REFILLS = """
+import gc
+import weakref
+from vgpu_daemon import memory
+
+class Node: pass
+
+cached = Node()
+cached.itself = cached
+memory.freeze_caches()
+print(any(found is cached for found in gc.get_objects()))
+ghost = weakref.ref(cached)
+del cached
+memory.freeze_caches()
+print(ghost() is None)
+"""
+
 
 def _printed(program: str) -> str:
     return subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=30).stdout
@@ -70,3 +87,7 @@ def test_what_lives_is_not_walked_again_and_what_is_lost_is_freed_first() -> Non
 
 def test_a_process_that_starts_without_collections_has_them_later() -> None:
     assert _printed(_STARTS_FAST) == "True True\n"
+
+
+def test_caches_are_not_collected_again_until_they_are_replaced() -> None:
+    assert _printed(_REFILLS) == "False\nTrue\n"

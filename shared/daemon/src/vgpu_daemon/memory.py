@@ -22,6 +22,16 @@ def freeze_heap() -> None:
     gc.enable()
 
 
+def freeze_caches() -> None:
+    """Excludes large caches from later collections, each of which would block the process for half a second on 1000 nodes.
+
+    Call it whenever they have been filled anew. It frees the garbage cycles among the objects that it has excluded before.
+    """
+    gc.unfreeze()
+    gc.collect()
+    gc.freeze()
+
+
 def trim_heap() -> None:
     """Returns unused heap pages to the kernel. Takes half a millisecond.
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import structlog
 
-from vgpu_daemon import run
+from vgpu_daemon import memory, run
 from vgpu_daemon.faults import Fault
 from vgpu_kube.cluster.kept import has_extension, keep_node, keep_slice
 from vgpu_kube.cluster.leader import Election
@@ -80,6 +80,7 @@ class NodeHints:
                 for watched in required.values():
                     await watched.wait_listed()
                 await plan_all(planner)  # It takes seconds on a large cluster, for which no review should wait.
+                memory.freeze_caches()
                 self._early = EarlyHints(planner, pods, claims, self._has_news)
                 _log.info("this replica writes node hints")
                 await self._work(planner)
