@@ -44,8 +44,13 @@ def cluster() -> Iterator[Cluster]:
         stack.callback(running.stop)
         running.start()
         stack.enter_context(controller.installed(running))
-        stack.enter_context(packing_webhook(running, "--webhook-namespace=kube-public", "--larger-gpus-may-come=true"))
         yield running
+
+
+@pytest.fixture(scope="module", autouse=True)
+def webhook(cluster: Cluster) -> Iterator[None]:
+    with packing_webhook(cluster, "--webhook-namespace=kube-public", "--larger-gpus-may-come=true"):
+        yield
 
 
 @pytest.fixture(scope="module")

@@ -7,6 +7,7 @@ from vgpu_testkit.cluster.packing import TIMEOUT_S, Site
 from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.kubectl.scheduling import share
 
+NODE_TIMEOUT_S = 150  # for Cluster Autoscaler to add or remove a node
 ON_A100 = share(8, 10, "device.attributes['manager.nvidia.com'].productName == 'NVIDIA A100'")
 
 
@@ -22,6 +23,15 @@ def submit(site: Site, wanted: str | Object, *, count: int = 1, cpu: str = "1", 
             resources["limits"] = wanted
         paths.append(f"{site.pods}/{create_retrying(site.api, site.pods, pod)['metadata']['name']}")
     return paths
+
+
+def wait_bound(site: Site, count: int) -> set[str]:
+    """Returns the nodes of the namespace's pods, once this many have one."""
+
+    def nodes(pods: Object) -> list[str]:
+        return [pod["spec"]["nodeName"] for pod in pods["items"] if "nodeName" in pod["spec"]]
+
+    return set(nodes(site.api.wait_for(site.pods, lambda pods: len(nodes(pods)) == count, timeout_s=NODE_TIMEOUT_S)))
 
 
 def wait_denial(site: Site, path: str) -> str:

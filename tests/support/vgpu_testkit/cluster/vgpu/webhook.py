@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
@@ -95,6 +96,12 @@ class HintReplicas:
         holders = [lease["spec"]["holderIdentity"] for lease in leases if lease["metadata"]["name"] == "vgpu-node-hints"]
         return next((number for number in self.processes for holder in holders if holder.endswith(_address(number))), None)
 
+    def count_followed(self) -> float:
+        """Returns how many hints of the running replicas the scheduler has followed."""
+        urls = (f"http://{_probes(number)}/metrics" for number in self.processes)
+        metrics = subprocess.check_output([*self._cluster.command_prefix, "curl", "-sf", *urls], text=True)
+        return sum(map(float, re.findall(r'^vgpu_webhook_node_hints_total\{result="followed"\} (.+)', metrics, re.MULTILINE)))
+
 
 @contextmanager
 def hints_webhooks(cluster: Cluster, *arguments: str) -> Iterator[HintReplicas]:
@@ -162,7 +169,7 @@ def _running(
     folder.mkdir(exist_ok=True)
     certificates = cluster.certificates
     certificates.make((Identity(name="tls", user="vgpu-webhook", alternatives=("IP:127.0.0.1",)),))
-    probes = f"127.0.0.1:{9444 + 2 * number}"
+    probes = _probes(number)
     options = (
         f"--run-dir={folder}",
         f"--webhook-listen={_address(number)}",
@@ -241,3 +248,7 @@ def _entry(cluster: Cluster, entry: Object, number: int, turn: str) -> Object:
 
 def _address(number: int) -> str:
     return f"127.0.0.1:{9443 + 2 * number}"
+
+
+def _probes(number: int) -> str:
+    return f"127.0.0.1:{9444 + 2 * number}"
