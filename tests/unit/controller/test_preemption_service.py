@@ -101,6 +101,37 @@ async def test_job_waits_for_lagging_watches_after_a_failed_write_and_creates_no
         assert server.terminating() == VICTIMS
 
 
+async def test_lagging_watches_make_the_job_delete_no_victim_and_no_rule_twice(virtual_time):
+    server = _server()
+    server.failures["delete pods"] = 503
+    async with _job(server, virtual_time):
+        server.failures.clear()
+        with server.watches_delayed():
+            await virtual_time.advance(3)
+            assert server.terminating() == ["old1"]
+        await virtual_time.advance(2)
+        assert (server.terminating(), len(server.events("VgpuPreempted"))) == (VICTIMS, 2)
+
+        server.failures["delete devicetaintrules"] = 503
+        server.finish("new")
+        await virtual_time.advance(2)
+        server.failures.clear()
+        server.requests.clear()
+        with server.watches_delayed():
+            await virtual_time.advance(3)
+        assert (server.rules(), server.requests.count("delete devicetaintrules")) == ([], 2)
+
+
+async def test_event_that_cannot_be_written_is_logged_and_delays_no_preemption(virtual_time):
+    server = _server()
+    server.failures["create events"] = 403
+    with capture_logs() as logs:
+        async with _job(server, virtual_time):
+            assert server.terminating() == VICTIMS
+
+    assert [entry["event"] for entry in logs].count("a request for preemption failed") == 1
+
+
 @pytest.mark.parametrize(
     ("request_", "status"), [("list devicetaintrules", 503), ("create devicetaintrules", 503), ("delete devicetaintrules", 403)]
 )
@@ -280,7 +311,8 @@ async def test_release_removes_all_holds_and_no_other_rule(virtual_time):
 
 def _controller_pod(name, *, value="true", node="b", **metadata):
     labels = {"app.kubernetes.io/name": "vgpu-manager", "app.kubernetes.io/component": "controller"}
-    spec = {"nodeName": node, "containers": [{"name": "controller", "env": [{"name": "VGPU_PREEMPTION", "value": value}]}]}
+    containers = [{"name": "controller", "env": [{"name": "VGPU_PREEMPTION", "value": value}]}, {"name": "injected-proxy"}]
+    spec = {"nodeName": node, "containers": containers}
     return {"metadata": {"namespace": "vgpu-manager", "name": name, "labels": labels, **metadata}, "spec": spec}
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from structlog.testing import capture_logs
 
+from vgpu_daemon import memory
 from vgpu_kube.cel.matching import class_selector
 from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, claim_for, share
 from vgpu_testkit.webhook.hints import (
@@ -313,6 +314,45 @@ async def test_leader_stops_when_another_has_the_lease_and_resumes_when_that_exp
     await site.bench.time.advance(20)
 
     assert await site.hint("pod") == "a"
+
+
+async def test_former_leader_keeps_no_planner(site):
+    listeners = site.bench.view.claims.listeners
+    leading = len(listeners)
+    lease = site.server.get("leases", "hints", "ours")
+
+    await site.bench.put("leases", {**lease, "spec": {"holderIdentity": "two"}})
+    await site.bench.time.advance(6)
+
+    assert len(listeners) == leading - 1
+
+
+async def test_new_leader_gives_hints_and_freezes_its_caches_only_when_it_has_listed_the_cluster(site, monkeypatch):
+    frozen = []
+    monkeypatch.setattr(memory, "freeze_caches", lambda: frozen.append(site.server.failures.copy()))
+    site.server.failures["list nodes"] = 503
+    await site.start("two")
+    site.leader.cancel()
+    await site.bench.time.advance(5)
+    assert (await site.queue("pod"), frozen) == ("", [])
+
+    site.server.failures.clear()
+    await site.bench.time.advance(11)
+
+    assert (await site.hint("pod"), frozen) == ("a", [{}])
+
+
+async def test_at_most_four_writes_wait_for_the_api_server(site):
+    await site.add_node("c", gpus=8)
+    site.server.failures["patch pods"] = 503
+    for number in range(8):
+        await site.queue(f"pod-{number}")
+    assert site.server.requests.count("patch pods") == 4
+
+    site.server.failures.clear()
+    await site.bench.time.advance(2)
+
+    assert all([await site.hint(f"pod-{number}") for number in range(8)])
 
 
 async def test_bug_in_the_hints_does_not_stop_the_webhook(site, monkeypatch):
