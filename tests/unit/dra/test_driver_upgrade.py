@@ -154,6 +154,7 @@ def test_every_kind_of_claim_counts_until_the_pod_has_finished(phase: str, names
 class Server:
     """An API server on which a claim is named after its driver. `outages` lists of pods fail first.
 
+    `tenants` has the claims of each pod, separated by commas.
     `throttled` has the last path segment of each request that gets a 429 first. The pod "protected" has a disruption budget.
     """
 
@@ -181,8 +182,8 @@ class Server:
             case [*_, "pods"]:
                 self.outages -= 1
                 pods = [
-                    _pod(name, resourceClaims=[{"name": "gpu", "resourceClaimName": claim}])
-                    for name, claim in self.tenants.items()
+                    _pod(name, resourceClaims=[{"name": claim, "resourceClaimName": claim} for claim in claims.split(",")])
+                    for name, claims in self.tenants.items()
                 ]
                 return web.json_response({"metadata": {}, "items": [_driver(), *pods]}, status=503 if self.outages >= 0 else 200)
             case [*_, "resourceclaims", "extension"]:
@@ -253,6 +254,27 @@ async def test_a_companion_is_evicted_only_after_the_tenants(tmp_path: Path) -> 
     await server.run_hook(tmp_path)
 
     assert server.evicted == ["target", "companion"]
+
+
+@pytest.mark.parametrize("other_claim", ["nic.example.com", "extension"])
+async def test_pod_with_our_claim_and_another_is_a_tenant(tmp_path: Path, other_claim: str) -> None:
+    server = Server(tenants={"mixed": f"{other_claim},manager.nvidia.com", "ours": "manager.nvidia.com"})
+
+    await server.run_hook(tmp_path)
+
+    assert server.evicted == ["mixed", "ours"]
+
+
+@pytest.mark.parametrize(
+    ("node", "tenant"), [(_node(is_cordoned=False), "ours"), (_node(), "protected")], ids=["no cordon", "disruption budget"]
+)
+async def test_obstacle_is_reported_once_before_the_hook_gives_up(tmp_path: Path, node: Object, tenant: str) -> None:
+    server = Server(node=node, tenants={tenant: "manager.nvidia.com"})
+
+    with pytest.raises(NotReady):
+        await server.run_hook(tmp_path, timeout_s=0.05)
+
+    assert server.events == ["VgpuDriverUpgradeBlocked"] * 2
 
 
 @pytest.mark.parametrize(("digest", "awaited"), [("old", 0), ("new", 1)])

@@ -105,6 +105,20 @@ async def test_review_waits_for_the_claim_to_arrive(site):
     assert _hint(await admitted) == "a"
 
 
+async def test_review_waits_for_the_last_of_several_claims(site):
+    entries = [{"name": name, "resourceClaimTemplateName": "share"} for name in ("gpu", "second")]
+    site.put_pod("pod", resourceClaims=entries)
+    site.server.put("resourceclaims", claim_for(THIRD, name="pod"))
+    review = site.naming_review("pod")
+    review.object["status"]["resourceClaimStatuses"].append({"name": "second", "resourceClaimName": "second"})
+    admitted = asyncio.create_task(site.admit(review))
+    await site.bench.time.advance(0.1)
+
+    await site.bench.put("resourceclaims", claim_for(THIRD, name="second"))
+
+    assert _hint(await admitted) == "a"
+
+
 async def test_review_gives_up_on_a_silent_watch_and_the_pod_gets_a_later_hint(site):
     with site.server.watches_delayed():
         review = site.create_from_template("pod")

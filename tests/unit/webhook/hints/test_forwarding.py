@@ -102,12 +102,23 @@ async def test_pod_stays_unchanged_and_the_cause_is_logged_once(server, leader, 
     assert (_causes(logs), leader.reviews) == ([cause], [])
 
 
+async def test_cause_is_logged_again_if_it_returns(server):
+    paths = iter(["/unknown", "/secret", "/unknown"])
+    async with _standby(server, path=lambda: next(paths)) as proxy:
+        with capture_logs() as logs:
+            assert [await proxy(REVIEW) for _ in range(3)] == [AdmissionResponse(), FROM_LEADER, AdmissionResponse()]
+
+    assert _causes(logs) == ["HTTP status 404"] * 2
+
+
 async def test_pod_stays_unchanged_after_the_leader_has_exited_and_the_next_leader_is_called_at_once(tmp_path, leader):
     async with served(tmp_path, {"secret": leader}) as former:
         current = former
         await former.ask("/secret")
     async with _standby(former, leader=lambda: current.address, fingerprint=lambda: current.certificates.fingerprint) as proxy:
-        assert await proxy(REVIEW) == AdmissionResponse()
+        with capture_logs() as logs:
+            assert await proxy(REVIEW) == AdmissionResponse()
+        assert _causes(logs) == ["ClientConnectorError"]
 
         async with served(tmp_path, {"secret": leader}) as current:
             assert await proxy(REVIEW) == FROM_LEADER

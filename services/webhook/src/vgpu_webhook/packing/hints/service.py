@@ -161,7 +161,7 @@ class NodeHints:
         if not await self._write(write):
             await asyncio.sleep(_RETRY_S)
             planner.reconsider(write.pod)
-        self._has_news.set()
+            self._has_news.set()
 
     async def _write(self, write: HintWrite) -> bool:
         """Writes a hint, and returns False if that must be retried.

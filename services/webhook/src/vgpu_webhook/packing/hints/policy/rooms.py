@@ -153,7 +153,8 @@ class DeviceDemand:
                 if (uses := self.allocate(room)) is None:
                     self._too_full[room.name] = room
                     continue
-                _, after = self._fitting[room.name] = room, room.after({}, uses)
+                after = room.after({}, uses)
+                self._fitting[room.name] = room, after
             candidates.append((_waste(room, after, requests), after.free_gpus, len(candidates), room))
         return min(candidates)[-1] if candidates else None
 
