@@ -220,11 +220,12 @@ def test_gpus_of_force_deleted_pods_stay_reserved_until_they_exit(cluster: Clust
     try:
         _kubectl(cluster, "delete", "pod", "-n", "slow-team", *specs, "--wait=false")
         wait_until(lambda: sum("Stopping" in line for line in cluster.api.events("slow-team")) == 2, "kubelet stops both")
+        dra.kill()  # so that the neighbors are scheduled before it can taint the GPUs
         _kubectl(cluster, "delete", "pod", "-n", "slow-team", *specs, "--force")
-        dra.kill()
+        neighbors = [namespace.create(pod(namespace.template(spec), Box(script=SLEEP))) for spec in specs.values()]
+        wait_until(lambda: all("nodeName" in namespace.pod(name)["spec"] for name in neighbors), "both are scheduled")
         dra.start()
         namespace.vgpu.settle()
-        neighbors = [namespace.create(pod(namespace.template(spec), Box(script=SLEEP))) for spec in specs.values()]
         wait_until(lambda: fewest_unprepares() >= 2, "kubelet has called Unprepare twice, a minute apart", timeout_s=240)
 
         assert (set(uids) - set(namespace.vgpu.claims()), phases()) == (set(), ["Pending", "Pending"])

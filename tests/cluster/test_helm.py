@@ -347,7 +347,7 @@ def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cl
 
     kubectl(cluster, "delete", "deviceclass", "mig-manager")
     findings = wait_for_doctor(cluster, "mig-manager are missing", "GPU usage is unknown", is_good=False)
-    (command,) = re.findall(r"`helm ([^`]* --set components.monitor=true)`", findings)
+    (command,) = re.findall(r"`helm ([^`]* --set components.monitor=true --kubeconfig=[^`]*)`", findings)
     helm(*command.replace("CHART", str(CHART)).split(), kubeconfig=cluster.admin_kubeconfig)
 
     wait_for_doctor(cluster, "mig-manager, vgpu-manager are installed", is_good=True)

@@ -25,7 +25,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.path.is_relative_to(_HERE):
             item.add_marker(pytest.mark.images)
-            item.add_marker(pytest.mark.timeout(600))  # fixtures build, pack and load images
+            # Fixtures build, pack and load images. A release builds all of them for two architectures.
+            item.add_marker(pytest.mark.timeout(1800 if item.path.stem == "test_release" else 600))
 
 
 @pytest.fixture(scope="session")
