@@ -17,8 +17,6 @@ from vgpu_kube.connection import KubeApi
 from vgpu_state.ids import NodeName
 from vgpu_testkit.api.server import ApiServer
 
-pytestmark = pytest.mark.usefixtures("virtual_time")
-
 STARTUP = {"key": "startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager", "effect": "NoSchedule"}
 PREFERENCE, OTHER = STARTUP | {"effect": "PreferNoSchedule"}, {"key": "example.com/network", "effect": "NoExecute"}
 _SHARES = PublishedDevices(gpus=(({"name": "vgpu-0", "attributes": {}},),), counter_sets=(), withheld=())
@@ -28,8 +26,8 @@ _KEPT = "the node keeps its startup taint: "
 class Node(NoRecorder):
     """A node that can serve unless it is `unready`. A check of the limits finds `next_fault`."""
 
-    def __init__(self):
-        self.server, self.events = ApiServer(node="node-a"), []
+    def __init__(self, time):
+        self.server, self.events, self._time = ApiServer(node="node-a"), [], time
         self.unready = self.limits_fault = self.next_fault = None
 
     def node(self, reason, note, severity=Severity.WARNING):
@@ -47,13 +45,13 @@ class Node(NoRecorder):
         return await self.taints_after(for_s)
 
     async def taints_after(self, seconds):
-        await asyncio.sleep(seconds)
+        await self._time.advance(seconds)
         return self.server.nodes.taints
 
 
 @pytest.fixture
-async def node():
-    node = Node()
+async def node(virtual_time):
+    node = Node(virtual_time)
     async with node.server.serve() as address:
 
         async def connect():

@@ -25,7 +25,7 @@ def freeze_heap() -> None:
 def freeze_caches() -> None:
     """Excludes large caches from later collections, each of which would block the process for half a second on 1000 nodes.
 
-    Call it whenever they have been filled anew. It frees the garbage cycles among the objects that it has excluded before.
+    Call it whenever they have been filled again. It frees the garbage cycles among the objects that it has excluded before.
     """
     gc.unfreeze()
     gc.collect()
