@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from contextlib import asynccontextmanager
+from unittest.mock import Mock
 
 import pytest
 from prometheus_client import CollectorRegistry
@@ -14,7 +15,7 @@ from vgpu_controller import app, config
 from vgpu_controller.preemption import service, writes
 from vgpu_controller.preemption.policy.objects import read_pod
 from vgpu_controller.preemption.service import Preemption, release_all
-from vgpu_daemon import run
+from vgpu_daemon import memory, run
 from vgpu_kube.errors import ApiNotFound, ApiUnavailable
 from vgpu_kube.scheduling import holds
 from vgpu_testkit.preemption.api_server import PreemptionServer
@@ -26,6 +27,13 @@ KEY = "status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption"
 BOTH = ["a/gpu-0", "a/vgpu-0"]
 VICTIMS = ["old1", "old2"]
 DRAIN = {"key": "example.com/drain", "effect": "NoSchedule"}
+
+
+@pytest.fixture(autouse=True)
+def freeze_caches(monkeypatch):
+    """Keeps the job from freezing the objects of the test process."""
+    monkeypatch.setattr(memory, "freeze_caches", Mock())
+    return memory.freeze_caches
 
 
 def _server(**options):
@@ -67,6 +75,17 @@ async def test_gpu_is_held_while_the_victims_exit_and_the_node_only_for_the_hand
         await virtual_time.advance(1)
         assert (server.rules(), server.taints("a"), held()) == ([], [], [0, 0])
     assert held() == [None, None]
+
+
+async def test_job_acts_and_freezes_its_caches_only_when_it_has_listed_the_cluster(freeze_caches, virtual_time):
+    server = _server()
+    server.failures["list poddisruptionbudgets"] = 503
+    async with _job(server, virtual_time):
+        assert (server.rules(), freeze_caches.call_count) == ([], 0)
+
+        server.failures.clear()
+        await virtual_time.advance(10)
+        assert (server.rules(), freeze_caches.call_count) == (BOTH, 1)
 
 
 async def test_victims_are_marked_and_counted_and_both_sides_are_told(virtual_time):
@@ -120,6 +139,27 @@ async def test_lagging_watches_make_the_job_delete_no_victim_and_no_rule_twice(v
         with server.watches_delayed():
             await virtual_time.advance(3)
         assert (server.rules(), server.requests.count("delete devicetaintrules")) == ([], 2)
+
+
+async def test_replacement_that_takes_the_room_at_once_is_not_deleted_in_the_same_attempt(monkeypatch, virtual_time):
+    world = World("a")
+    world.run("old", "a", terminationGracePeriodSeconds=0)
+    world.wait("new", WHOLE)
+    server, delete = PreemptionServer(world), writes.delete
+
+    async def delete_and_replace(api, victim, message):
+        deleted, name = await delete(api, victim, message), f"after-{victim.name}"
+        server.finish(victim.name)
+        world.run(name, "a")
+        server.put("pods", world.pods[name])
+        server.put("resourceclaims", world.claims[name])
+        return deleted
+
+    monkeypatch.setattr(writes, "delete", delete_and_replace)
+    async with _job(server, virtual_time):
+        await virtual_time.advance(3)
+
+        assert (sorted(server.names("pods")), server.rules()) == (["after-old", "new"], [])
 
 
 async def test_event_that_cannot_be_written_is_logged_and_delays_no_preemption(virtual_time):

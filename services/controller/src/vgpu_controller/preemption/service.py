@@ -24,7 +24,7 @@ from vgpu_controller.preemption.policy.inventory import Inventory
 from vgpu_controller.preemption.policy.objects import Pod
 from vgpu_controller.preemption.policy.planner import Planner
 from vgpu_controller.preemption.policy.sources import sources
-from vgpu_daemon import run
+from vgpu_daemon import memory, run
 from vgpu_daemon.faults import Fault
 from vgpu_kube.cluster.kept import keep_node, version_of
 from vgpu_kube.cluster.served import TAINT_RULES, find_served
@@ -98,6 +98,7 @@ class _ActiveJob:
         async with run.background_tasks({**tasks, "events": self._write_events()}):
             for watched in watches.values():
                 await watched.wait_listed()
+            memory.freeze_caches()
             _log.info("preemption is active")
             while True:
                 is_current = all(watched.fault is None for watched in watches.values())
