@@ -95,7 +95,7 @@ class Site:
         return self.server.get("pods", name, "default")
 
     async def allocate(self, name, node, *, percent=30, gpu=0):
-        consumed = {"cores": str(percent), "memory": f"{percent * 800}Mi"}
+        consumed = {"cores": str(percent), "memory": f"{percent * 800}Mi", "spread": "0"}
         result = {"driver": DRIVER, "pool": node, "device": f"vgpu-{gpu}", "consumedCapacity": consumed}
         status = {"allocation": {"devices": {"results": [result]}}, "reservedFor": [{"uid": self.pod(name)["metadata"]["uid"]}]}
         await self.bench.put("resourceclaims", {**claim_for(THIRD, name=name), "status": status})

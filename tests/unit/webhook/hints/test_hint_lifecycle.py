@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import create_autospec
+
 import pytest
 from structlog.testing import capture_logs
 
@@ -17,7 +19,7 @@ from vgpu_testkit.webhook.hints import (
     THIRD,
     WHOLE,
 )
-from vgpu_webhook.packing.hints.policy import planner
+from vgpu_webhook.packing.hints.policy import planner, rooms
 
 
 async def test_pod_gets_its_hint_when_its_claim_exists_and_its_gate_is_removed(site):
@@ -50,6 +52,15 @@ async def test_hints_move_or_end_when_another_pod_takes_the_room_and_the_lowest_
 
     await site.run("second", "b", percent=90)
     assert [await site.hint("low"), await site.hint("high")] == ["", ""]
+
+
+async def test_hint_moves_when_a_share_on_its_node_is_replaced_by_a_larger_one(site):
+    await site.run("running", "a")
+    assert await site.queue("pod") == "a"
+
+    await site.allocate("running", "a", percent=90)
+
+    assert await site.hint("pod") == "b"
 
 
 @pytest.mark.parametrize("resource", ["nodes", "resourceslices"])
@@ -340,6 +351,38 @@ async def test_new_leader_gives_hints_and_freezes_its_caches_only_when_it_has_li
     await site.bench.time.advance(11)
 
     assert (await site.hint("pod"), frozen) == ("a", [{}])
+
+
+async def test_pods_without_a_gpu_are_planned_in_batches_and_before_the_next_hint(site, monkeypatch):
+    await site.run("running", "a")
+    site.server.delete("nodes", "b")
+    assert await site.early_hint("first") == "a"
+    await site.bind("first", "a")
+    plan = create_autospec(planner.Planner.plan, side_effect=planner.Planner.plan)
+    monkeypatch.setattr(planner.Planner, "plan", plan)
+    batches = 0
+
+    for number in range(40):
+        site.put_pod(f"web-{number}", **NO_GPU)
+        await site.bench.settle()
+        batches += plan.called
+        plan.reset_mock()
+
+    assert batches == 1
+    assert await site.early_hint("second", cpus=23) == ""  # 42 of the 64 CPUs are requested
+
+
+async def test_followed_hints_cause_no_new_search_for_the_others(site, monkeypatch):
+    allocate = create_autospec(rooms.allocate_uses, side_effect=rooms.allocate_uses)
+    monkeypatch.setattr(rooms, "allocate_uses", allocate)
+    site.server.delete("nodes", "b")
+    for name in ("one", "two", "three"):
+        await site.queue(name, share(25, 32))
+
+    for name in ("two", "one"):
+        await site.bind(name, "a", percent=32)
+
+    assert (await site.hint("three"), allocate.call_count) == ("a", 3)
 
 
 async def test_at_most_four_writes_wait_for_the_api_server(site):

@@ -150,8 +150,9 @@ class NodeHints:
     async def _next_write(self, planner: Planner) -> HintWrite:
         while True:
             if not planner.has_work:
-                self._has_news.clear()
-                await self._has_news.wait()
+                while not planner.is_due:
+                    self._has_news.clear()
+                    await self._has_news.wait()
             elif write := planner.step():
                 return write
             elif planner.has_work:

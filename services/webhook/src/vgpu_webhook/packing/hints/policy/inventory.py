@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from vgpu_kube.cluster.kept import Slice
+from vgpu_kube.requests import spreading
 from vgpu_kube.scheduling.capacity import ZERO, read_amounts
 from vgpu_kube.scheduling.claims import DeviceUse, read_allocations
 from vgpu_kube.scheduling.devices import PoolDevice, pools_of_rules, read_devices
@@ -109,5 +110,12 @@ class Inventory:
 
 
 def _our_uses(claim: Document | None) -> list[DeviceUse]:
-    """Returns the claim's allocations of our devices. They are all on one node, after which their pool is named."""
-    return [use for use in read_allocations(claim or {}) if use.device.driver == driver.NAME]
+    """Returns the claim's allocations of our devices. They are all on one node, after which their pool is named.
+
+    It omits the spreading level, as `read_devices` does. A followed hint then leaves the GPUs in the state that was planned.
+    """
+    return [
+        DeviceUse(device, {name: amount for name, amount in consumed.items() if name != spreading.CAPACITY})
+        for device, consumed in read_allocations(claim or {})
+        if device.driver == driver.NAME
+    ]

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from itertools import filterfalse
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -102,14 +103,27 @@ class NodeCapacity:
         return replace(self.after(requests, uses), last_hinted=max(self.last_hinted, arrival))
 
 
+@dataclass(frozen=True)
+class _Search:
+    """What some claims would use of a node's GPUs. None if they do not fit."""
+
+    room: NodeCapacity
+    uses: list[DeviceUse] | None
+
+    @cached_property
+    def gpus(self) -> Mapping[object, _Gpu]:
+        """What they would leave of each GPU."""
+        return self.room.after({}, self.uses or ()).gpus
+
+
 class DeviceDemand:
     """The unallocated claims of a pod. It remembers its result for each node, so equal pods should share one."""
 
     def __init__(self, claims: Sequence[Claim]) -> None:
         self._claims = claims
         self._requests = [request for claim in claims for request, *_ in claim]
-        self._too_full: dict[str, NodeCapacity] = {}  # by name, the last state of each node in which the claims did not fit
-        self._fitting: dict[str, tuple[NodeCapacity, NodeCapacity]] = {}  # the last in which they did, and what they leave
+        self._too_full: set[NodeCapacity] = set()
+        self._searches: dict[tuple[str, int], _Search] = {}  # by a node's name, and its number of allocations
 
     @property
     def is_supported(self) -> bool:
@@ -124,9 +138,7 @@ class DeviceDemand:
 
     def allocate(self, room: NodeCapacity) -> list[DeviceUse] | None:
         """What the scheduler would allocate. None if the claims do not fit, or if that cannot be predicted."""
-        with suppress(Undecided):
-            return allocate_uses(self._claims, room.devices, room.uses)
-        return None
+        return (self._known_search(room) or self._search(room)).uses
 
     def choose(
         self,
@@ -138,25 +150,39 @@ class DeviceDemand:
         """Of the fullest allowed nodes on which the pod fits, the one where it wastes least. An empty node is the last resort."""
         candidates: list[tuple[float, float, int, NodeCapacity]] = []
         searches = 0
-        open_rooms = [room for room in rooms if self._too_full.get(room.name) is not room]
-        for room in sorted(open_rooms, key=attrgetter("order")):
+        for room in sorted(filterfalse(self._too_full.__contains__, rooms), key=attrgetter("order")):
             if searches == _MAX_SEARCHES or len(candidates) == _MAX_CANDIDATES or (candidates and not room.uses):
                 break
-            searched, after = self._fitting.get(room.name, (None, room))
-            if searched is not room and not self._may_fit(room):
-                self._too_full[room.name] = room
+            search = self._known_search(room)
+            if search is None and not self._may_fit(room):
+                self._too_full.add(room)
                 continue
             if not (room.admits(requests, placement) and is_allowed(room)):
                 continue
-            if searched is not room:
+            if search is None:
                 searches += 1
-                if (uses := self.allocate(room)) is None:
-                    self._too_full[room.name] = room
-                    continue
-                after = room.after({}, uses)
-                self._fitting[room.name] = room, after
+                search = self._search(room)
+            if search.uses is None:
+                self._too_full.add(room)
+                continue
+            after = replace(room, known_gpus=search.gpus)
             candidates.append((_waste(room, after, requests), after.free_gpus, len(candidates), room))
         return min(candidates)[-1] if candidates else None
+
+    def _known_search(self, room: NodeCapacity) -> _Search | None:
+        """Returns an earlier search of the same GPUs with the same allocations.
+
+        Each change of a node validates all its hints again. In a burst, they pass through the same states of its GPUs each time.
+        """
+        known = self._searches.get((room.name, len(room.uses)))
+        return known if known and known.room.devices is room.devices and known.room.uses == room.uses else None
+
+    def _search(self, room: NodeCapacity) -> _Search:
+        uses = None
+        with suppress(Undecided):
+            uses = allocate_uses(self._claims, room.devices, room.uses)
+        search = self._searches[room.name, len(room.uses)] = _Search(room, uses)
+        return search
 
     def _may_fit(self, room: NodeCapacity) -> bool:
         """Whether the claims may fit. This is far faster than a search, and rejects most full nodes."""
