@@ -13,6 +13,7 @@ from structlog.testing import capture_logs
 from vgpu_controller.placeholders import service
 from vgpu_kube.scheduling import holds
 from vgpu_state.units import GIB
+from vgpu_testkit.api.store import StatusError
 from vgpu_testkit.autoscaling.world import GPU_TAINT, OURS, POOL, STARTUP, TYPE
 from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.documents import CLASSES
@@ -34,6 +35,7 @@ class _Server(api_server.ApiServer):
     def __init__(self, time):
         super().__init__()
         self.write_s, self._time = 0, time
+        self.has_karpenter = True
 
     async def call_api(self, path, method, **arguments):
         if method != "GET":
@@ -42,6 +44,8 @@ class _Server(api_server.ApiServer):
 
     def _respond(self, path, method, query_params, body):
         if path == "/apis/karpenter.sh/v1":
+            if not self.has_karpenter:
+                raise StatusError(404, "NotFound", "the server could not find the requested resource")
             return api_server._Response(200, {"kind": "APIResourceList"})
         return super()._respond(path, method, query_params, body)
 
@@ -228,6 +232,26 @@ async def test_denied_request_is_retried_every_ten_seconds_until_it_succeeds(sit
     site.server.failures.clear()
     await site.advance(25)
     assert len(site.placeholders()) == 1
+
+
+async def test_placeholder_does_not_tolerate_the_startup_taint_without_karpenter(site):
+    site.server.has_karpenter = False
+    site.wait("waiting", 8)
+
+    await site.start()
+
+    assert [placeholder["spec"]["tolerations"] for placeholder in site.placeholders()] == [[]]
+
+
+async def test_node_pools_are_read_only_while_a_pod_waits(site):
+    await site.start()
+    await site.advance(60)
+    assert site.server.requests.count("list nodepools") == 0
+
+    site.wait("waiting", 8)
+    await site.advance(5)
+
+    assert site.server.requests.count("list nodepools") == 1
 
 
 async def test_filler_does_not_tolerate_the_startup_taint(site):

@@ -6,6 +6,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from structlog.testing import capture_logs
 
 from vgpu_kube.cluster.leader import Election
 from vgpu_kube.connection import KubeApi
@@ -143,6 +144,29 @@ async def test_replica_leads_again_when_the_lease_can_be_written_again(server, s
     server.failures.clear()
     await virtual_time.advance(3)
     assert [len(term) for term in first.terms] == [2, 1]
+
+
+async def test_replica_that_loses_the_race_for_the_lease_does_not_start_its_work(server, start, virtual_time):
+    await (await start("one")).exit()
+    server.failures["update leases"] = 409
+
+    second = await start("two")
+    assert second.terms == []
+
+    server.failures.clear()
+    await virtual_time.advance(3)
+    assert second.terms == [[2.5]]
+
+
+async def test_each_outage_is_logged_once(start, virtual_time):
+    first = await start("one")
+
+    with capture_logs() as logs:
+        for is_refused in (True, False, True, False):
+            first.is_refused = is_refused
+            await virtual_time.advance(20)
+
+    assert [entry["event"] for entry in logs].count("leader election failed") == 2
 
 
 async def test_exit_releases_the_lease_after_the_work_has_stopped(start, virtual_time):

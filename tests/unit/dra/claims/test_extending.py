@@ -277,6 +277,19 @@ def test_used_share_stays_occupied_without_a_time_limit_and_across_restarts(grow
     )
 
 
+def test_extension_that_blocks_a_pod_taints_its_gpu_only_while_it_shrinks(grown: Scene) -> None:
+    reservations = grown.node.claims.reservations
+    grown.use({41: 9 * GIB})
+    with pytest.raises(DeviceInUse):
+        grown.prepare(RIVAL)
+    assert list(reservations.with_taints({})) == []
+
+    with pytest.raises(ShrinkPending):
+        grown.release()
+
+    assert list(reservations.with_taints({})) == [gpu_uuid(5)]
+
+
 def test_oversubscribed_usage_must_fit_the_part_of_the_limit_that_is_on_the_gpu(scene: Scene) -> None:
     scene.configure(ratios=Ratios(memory_percent=200))
     scene.start(OWN)

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import errno
 import shutil
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from vgpu_daemon import run
 from vgpu_dra.claims.policy.occupancy import DeviceInUse
 from vgpu_dra.partitions.policy.assigner import THROUGH_NRI
 from vgpu_gpus.health.taints import Taint, TaintEffect
@@ -157,6 +160,67 @@ def test_device_is_tainted_from_the_rejection_to_the_release(node: DraTree, kind
     node.end_container(RUNTIME_ID, POD)
     node.claims.unprepare(CLAIM_UID)
     assert reserved(node) == set()
+
+
+@asynccontextmanager
+async def serving(node: DraTree, virtual_time):
+    """Runs the reservations as a new process does. Yields the tainted devices after each change, and the Events."""
+    reservations, published, events = node.claims.reservations, [], []
+    reservations.recover()
+    work = reservations.serve(
+        SimpleNamespace(node=lambda _reason, note, _severity: events.append(note)),
+        taints=lambda: reservations.with_taints({}),
+        on_change=lambda: published.append(reserved(node)),
+    )
+    async with run.background_tasks({"reservations": work}):
+        await virtual_time.advance(1)
+        yield published, events
+        await virtual_time.advance(1)
+
+
+async def test_reservation_is_published_at_once_survives_a_restart_and_its_end_is_reported_once(node: DraTree, virtual_time):
+    start(node, "whole")
+    async with serving(node, virtual_time) as first:
+        rejection(node)
+
+    node.restart()
+    async with serving(node, virtual_time) as second:
+        assert reserved(node) == {WHOLE.gpu_uuid}
+        node.end_container(RUNTIME_ID, POD)
+        node.claims.unprepare(CLAIM_UID)
+
+    node.restart()
+    async with serving(node, virtual_time) as third:
+        assert reserved(node) == set()
+
+    assert first == ([{WHOLE.gpu_uuid}], [])
+    assert second == ([set()], [f"claim {CLAIM} is no longer in use, and was unprepared"])
+    assert third == ([], [])
+
+
+async def test_end_is_reported_if_the_claim_was_removed_just_before_a_crash(node: DraTree, virtual_time):
+    start(node, "whole")
+    rejection(node)
+    shutil.rmtree(node.agent.claim(CLAIM_UID))
+    node.restart()
+
+    async with serving(node, virtual_time) as (_, events):
+        assert events == [f"claim {CLAIM} is no longer in use, and was unprepared"]
+
+
+async def test_taint_of_a_share_follows_the_idle_gpus_and_the_pods_that_it_blocks(node: DraTree, virtual_time):
+    start(node, "share")
+    rejection(node)
+    async with serving(node, virtual_time) as (published, _):
+        gpus = tuple(gpu for gpu in node.inventory.gpus if gpu.uuid == SHARE.gpu_uuid or gpu.is_mig)
+        node.inventory = replace(node.inventory, gpus=gpus)
+        await virtual_time.advance(5)
+        assert published == [set()]
+
+        with pytest.raises(DeviceInUse):
+            prepare(node, NEXT, SHARE)
+
+    assert published == [set(), {SHARE.gpu_uuid}]
 
 
 def test_rest_of_the_only_gpu_stays_schedulable_until_the_reservation_blocks_a_pod(node: DraTree) -> None:

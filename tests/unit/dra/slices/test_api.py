@@ -98,3 +98,21 @@ async def test_forbidden_dry_run_is_rejected() -> None:
     async with asked(server) as api:
         with pytest.raises(ApiRejected, match="403"):
             await api.rehearse(features.dry_run_slice(NODE, version=(1, 37, 2)))
+
+
+async def test_access_check_sends_each_kind_of_request_and_stores_nothing() -> None:
+    server = ApiServer(node=NODE)
+
+    async with asked(server) as api:
+        await api.check_access()
+
+    assert [(request.verb, request.status) for request in server.requests] == [
+        ("version", 200),
+        ("get", 200),
+        ("rehearse", 201),
+        ("rehearse", 404),
+        ("rehearse", 404),
+        ("list", 200),
+        ("watch", 200),
+    ]
+    assert server.slices == []

@@ -3,7 +3,7 @@
 import pytest
 
 from vgpu_kubectl.features.advice.changes import Controller, LastingChange
-from vgpu_kubectl.features.advice.rollout import plan_strategy
+from vgpu_kubectl.features.advice.rollout import count_replicas, plan_strategy
 from vgpu_testkit.messages import Mentions
 
 ROLLING = """'{"spec":{"strategy":{"rollingUpdate":{"maxSurge":0,"maxUnavailable":1}}}}'"""
@@ -63,3 +63,13 @@ def test_new_pod_that_needs_the_room_of_several_gets_recreate(replicas):
     assert plan_strategy(deployment(replicas), is_one_pod_enough=False).command == (
         """kubectl patch deployment/web -n lab -p '{"spec":{"strategy":{"type":"Recreate","rollingUpdate":null}}}'"""
     )
+
+
+@pytest.mark.parametrize(("entry", "count"), [({"resourceClaimName": "gpu"}, 1), ({"resourceClaimTemplateName": "gpu"}, 4)])
+def test_replicas_that_name_one_claim_count_once(entry, count):
+    assert count_replicas(workload("Deployment", replicas=4, template={"spec": {"resourceClaims": [entry]}})) == count
+
+
+@pytest.mark.parametrize(("running", "count"), [(0, 1), (3, 3)])
+def test_running_replicas_count_if_the_controller_is_unreadable(running, count):
+    assert count_replicas(Controller(kind="Deployment", name="unreadable"), running) == count

@@ -1,7 +1,9 @@
-"""`kubectl vgpu resize` as a process: the order of its writes, and what remains after a failure or a signal."""
+"""`kubectl vgpu resize`: the order of its writes, and what remains after a failure or a signal."""
 
 from __future__ import annotations
 
+import gc
+import io
 import json
 import os
 import signal
@@ -9,15 +11,20 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
+from contextlib import ExitStack, redirect_stderr, redirect_stdout
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
+from vgpu_kubectl import app
 from vgpu_testkit.kubectl.api_server import Object, StatusError
 from vgpu_testkit.kubectl.documents import claim, share_device, slice_of
 from vgpu_testkit.kubectl.resizing import WritableApi, extension_of_notebook, notebook, serving
+from vgpu_testkit.messages import Mentions
 
 _ORIGINAL = ["notebook", "old", "small", "old"]
+_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 @pytest.fixture
@@ -37,10 +44,18 @@ def _start(*arguments: str) -> subprocess.Popen[str]:
 
 
 def _run(*arguments: str, code: int = 0) -> tuple[str, str]:
-    with _start(*arguments) as process:
-        output, errors = process.communicate()
-    assert process.returncode == code, errors
-    return output, errors
+    """Runs the command in this process, where the mutation runner sees it."""
+    output, errors = io.TextIOWrapper(io.BytesIO()), io.StringIO()
+    with ExitStack() as stack, redirect_stdout(output), redirect_stderr(errors):
+        stack.enter_context(patch.object(sys, "argv", ["kubectl-vgpu", "resize", "notebook", *arguments]))
+        stack.callback(gc.set_threshold, *gc.get_threshold())
+        for number in _SIGNALS:
+            stack.callback(signal.signal, number, signal.getsignal(number))
+        with pytest.raises(SystemExit) as exited:
+            app.main()
+    assert exited.value.code == code, errors.getvalue()
+    output.seek(0)
+    return output.read(), errors.getvalue()
 
 
 def _interrupt(*arguments: str, after: str, number: int) -> str:
@@ -76,7 +91,7 @@ def test_smaller_extension_is_created_before_the_larger_is_deleted(api: Writable
     assert "old" not in _names(api)
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+@pytest.mark.parametrize("number", _SIGNALS)
 def test_signal_to_the_process_group_rolls_back(api: WritableApi, number: int) -> None:
     errors = _interrupt("--memory=8Gi", after="waiting for the scheduler", number=number)
 
@@ -85,7 +100,9 @@ def test_signal_to_the_process_group_rolls_back(api: WritableApi, number: int) -
 
 
 def test_timeout_rolls_back(api: WritableApi) -> None:
-    assert "timed out after 1 s waiting for the" in _run("--memory=8Gi", "--timeout=1s", code=1)[1]
+    _, errors = _run("--memory=8Gi", "--timeout=1s", code=1)
+
+    assert errors == Mentions("reserving 4Gi", "rolled back: nothing has changed", "timed out after 1 s waiting for the")
     assert _names(api) == _ORIGINAL
 
 
@@ -124,6 +141,37 @@ def test_interrupted_release_keeps_the_new_extension(api: WritableApi) -> None:
 
     assert "continues in the background" in errors
     assert sum(name.startswith("notebook-vgpu-") for name in _names(api)) == 2
+
+
+def test_release_that_times_out_reports_its_cause_once(api: WritableApi) -> None:
+    api.held = {"old"}
+    _emit(api, "VgpuShrinkPending", "claim default/old waits for usage to fit")
+
+    _, errors = _run("--reset", "--timeout=1s", code=1)
+
+    assert errors == Mentions("releasing old", "continues in the background", "waiting for node node-a to release")
+    assert errors.count("waits for usage to fit") == 1
+
+
+@pytest.mark.parametrize(
+    ("resource", "status", "is_rolled_back"), [("pods", 403, True), ("pods", 500, False), ("resourceclaims", 403, False)]
+)
+def test_failed_deletion_rolls_back_only_if_the_old_extension_is_sure_to_stay(
+    api: WritableApi, monkeypatch: pytest.MonkeyPatch, resource: str, status: int, is_rolled_back: bool
+) -> None:
+    def fail_deletion(method: str, path: str, body: Object) -> Object:
+        if path.endswith(f"/{resource}/old"):
+            raise StatusError(status, "Failure", "cannot delete it")
+        return WritableApi.write(api, method, path, body)
+
+    api.on_create = lambda new: new["status"].update(phase="Running")
+    monkeypatch.setattr(api, "write", fail_deletion)
+
+    _, errors = _run("--memory=8Gi", code=1)
+
+    remedy = "incomplete; run `kubectl delete -n default --ignore-not-found pods/old resourceclaims/old`"
+    added = sum(name.startswith("notebook-vgpu-") for name in _names(api))
+    assert (added, remedy in errors) == ((0, False) if is_rolled_back else (2, True))
 
 
 def test_unused_claim_is_deleted(api: WritableApi) -> None:

@@ -276,6 +276,17 @@ async def test_replicas_that_calculate_different_usage_settle_on_the_higher(benc
     assert await shown(bench) == {key: "0"}
 
 
+async def test_status_is_not_written_while_the_component_is_removed(bench: Bench, replica: Replica) -> None:
+    assert await shown(bench) == {MEMORY: "0"}
+    replica.is_installed = False
+    await bench.put("pods", await replica.converted("a"))
+    assert await shown(bench) == {MEMORY: "0"}
+
+    replica.is_installed = True
+
+    assert await shown(bench) == {MEMORY: "3000"}
+
+
 async def test_usage_that_is_too_high_is_corrected_within_five_minutes(bench: Bench, replica: Replica) -> None:
     await bench.put("pods", await replica.converted("a"))
     await bench.time.advance(2)
@@ -347,6 +358,19 @@ async def test_batch_after_a_successful_retry_reserves_separately(bench: Bench, 
         bench.server.put("pods", await replica.replica("web-0"))
 
         assert [bool(await replica.admit_replica(name)) for name in ("web-1", "web-2")] == [False, True]
+
+
+async def test_pods_of_others_do_not_count_as_successes_of_a_retrying_controller(bench: Bench, replica: Replica) -> None:
+    other = await replica.replica("api-0")
+    other["metadata"]["ownerReferences"][0]["uid"] = "api-uid"
+    listed = other | {"metadata": other["metadata"] | metadata("api-1")}
+    set_quota(bench, {MEMORY: "3k"})
+    await bench.put("pods", other)
+
+    with bench.server.watches_delayed():
+        bench.server.put("pods", listed)
+
+        assert [await replica.admit_replica(f"web-try-{number}") for number in range(4)] == [()] * 4
 
 
 async def test_pods_with_a_forged_controller_reserve_separately(replica: Replica) -> None:

@@ -33,6 +33,20 @@ async def start(bench: Bench) -> None:
     await bench.start({"store": TemplateStore(bench.api, bench.view.templates).serve(), "watch": bench.view.templates.serve()})
 
 
+async def test_template_is_created_once_and_not_in_a_dry_run(bench: Bench) -> None:
+    await start(bench)
+    store = TemplateStore(bench.api, bench.view.templates)
+    template = {"metadata": {"namespace": "lab", "name": A}, "spec": {"spec": {}}}
+
+    await store.ensure(template, is_dry_run=True)
+    assert bench.server.names(TEMPLATES) == []
+
+    for _ in range(2):
+        await store.ensure(template, is_dry_run=False)
+        await bench.settle()
+    assert (bench.server.names(TEMPLATES), bench.server.requests.count(f"create {TEMPLATES}")) == ([A], 2)
+
+
 async def test_only_generated_templates_are_deleted_and_each_deletion_is_logged(bench: Bench) -> None:
     add_template(bench, "vgpu-0123456789abcdef")
     add_template(bench, "labelled", labels={"team": "2020-01-01"})
