@@ -69,8 +69,8 @@ class _Queue:
 class Planner:
     """Plans the hints of all waiting pods.
 
-    Report changes to the `note_` methods here, of `inventory` and of its `references`. Once `is_due`, call `step` while `has_work`.
-    `read_claim` parses the spec of a claim. `on_result` is called with whether the scheduler has followed a hint.
+    Report changes to the `note_` methods here, of `inventory` and of its `references`. Once `is_due`, call `step` while
+    `has_work`. `read_claim` parses the spec of a claim. `on_result` is called with whether the scheduler has followed a hint.
     """
 
     def __init__(
