@@ -353,25 +353,6 @@ async def test_new_leader_gives_hints_and_freezes_its_caches_only_when_it_has_li
     assert (await site.hint("pod"), frozen) == ("a", [{}])
 
 
-async def test_pods_without_a_gpu_are_planned_in_batches_and_before_the_next_hint(site, monkeypatch):
-    await site.run("running", "a")
-    site.server.delete("nodes", "b")
-    assert await site.early_hint("first") == "a"
-    await site.bind("first", "a")
-    plan = create_autospec(planner.Planner.plan, side_effect=planner.Planner.plan)
-    monkeypatch.setattr(planner.Planner, "plan", plan)
-    batches = 0
-
-    for number in range(40):
-        site.put_pod(f"web-{number}", **NO_GPU)
-        await site.bench.settle()
-        batches += plan.called
-        plan.reset_mock()
-
-    assert batches == 1
-    assert await site.early_hint("second", cpus=23) == ""  # 42 of the 64 CPUs are requested
-
-
 async def test_followed_hints_cause_no_new_search_for_the_others(site, monkeypatch):
     allocate = create_autospec(rooms.allocate_uses, side_effect=rooms.allocate_uses)
     monkeypatch.setattr(rooms, "allocate_uses", allocate)

@@ -150,9 +150,8 @@ class NodeHints:
     async def _next_write(self, planner: Planner) -> HintWrite:
         while True:
             if not planner.has_work:
-                while not planner.is_due:
-                    self._has_news.clear()
-                    await self._has_news.wait()
+                self._has_news.clear()
+                await self._has_news.wait()
             elif write := planner.step():
                 return write
             elif planner.has_work:

@@ -27,7 +27,6 @@ _MAX_DEMANDS, _DEMANDS_S = 32, 60.0  # a demand grows with each node that it sea
 _MAX_MISSES, _SUSPENSION_S = 2, 60.0
 # Pods that found no node are planned again after a pause. It grows with their number, which bounds the CPU time.
 _RETRY_S, _RETRY_PER_POD_S = 1.0, 0.05
-_BATCH = 32  # The changes that may stay unplanned while no hint depends on them. The next review must first plan them.
 
 
 class HintWrite(NamedTuple):
@@ -52,8 +51,8 @@ class _Queue:
         self._heap: list[tuple[bool, int, Arrival, Key]] = []
         self._queued: set[tuple[bool, Key]] = set()
 
-    def __len__(self) -> int:
-        return len(self._heap)
+    def __bool__(self) -> bool:
+        return bool(self._heap)
 
     def push(self, key: Key, priority: int, arrival: Arrival, *, is_withdrawal: bool) -> None:
         if (not is_withdrawal, key) not in self._queued:
@@ -69,8 +68,8 @@ class _Queue:
 class Planner:
     """Plans the hints of all waiting pods.
 
-    Report changes to the `note_` methods here, of `inventory` and of its `references`. Once `is_due`, call `step` while
-    `has_work`. `read_claim` parses the spec of a claim. `on_result` is called with whether the scheduler has followed a hint.
+    Report changes to the `note_` methods here, of `inventory` and of its `references`. Then call `step` while `has_work`.
+    `read_claim` parses the spec of a claim. `on_result` is called with whether the scheduler has followed a hint.
     """
 
     def __init__(
@@ -80,7 +79,6 @@ class Planner:
         self._read_claim, self._on_result, self._clock = read_claim, on_result, clock
         self._claims: dict[Key, Document] = {}
         self._waiting: dict[Key, tuple[Pod, Waiting]] = {}
-        self._candidates: set[Key] = set()  # the waiting pods that have a hint, or may get one
         self._users: defaultdict[Key, set[Key]] = defaultdict(set)  # the waiting pods that refer to each name
         self._hints: dict[Key, _Hint] = {}
         self._rooms: dict[str, NodeCapacity] = {}
@@ -101,12 +99,6 @@ class Planner:
         return bool(self._withdrawals or self.has_unplanned or self._unwritten or self._is_retry_due())
 
     @property
-    def is_due(self) -> bool:
-        """Whether its work should begin now. Pods that take no hints cost less if their changes are planned together."""
-        backlog = len(self.inventory.references.changed) + len(self.inventory.changed) + len(self._undecided)
-        return self.has_work if self._candidates else backlog >= _BATCH
-
-    @property
     def has_unplanned(self) -> bool:
         """Whether any hint can still change without further news."""
         return bool(self.inventory.references.changed or self.inventory.changed or self._undecided or not self._is_checked)
@@ -119,15 +111,12 @@ class Planner:
         self.inventory.note_pod(key, before, now)
         if known := self._waiting.pop(key, None):
             self._forget_user(key, known[1])
-            self._candidates.discard(key)
         if not (now and now.waiting and before and now.uid == before.uid):
             self._arrivals.pop(key, None)
             self._forget_unhinted(key)
         if now and now.waiting:
             self._arrivals.setdefault(key, Arrival(now.waiting.created, next(self._numbers)))
             self._waiting[key] = now, now.waiting
-            if now.waiting.claims or now.waiting.is_hinted:
-                self._candidates.add(key)
             for name in _referred(now.waiting):
                 self._users[key[0], name].add(key)
             self.reconsider(key)
