@@ -1,4 +1,4 @@
-"""For the tests of single modules: temporary files in memory, and a disk that is full."""
+"""For the tests of single modules: temporary files in memory, a disk that is full, and a heap that is not frozen."""
 
 from __future__ import annotations
 
@@ -9,8 +9,11 @@ import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
+
+from vgpu_daemon import memory
 
 _TMPFS = "/dev/shm"
 _NEEDED_BYTES = 2 << 30
@@ -50,3 +53,10 @@ def full_disk() -> Callable[[int], AbstractContextManager[None]]:
             resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
 
     return fill
+
+
+@pytest.fixture
+def freeze_caches(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    """Keeps a leader from freezing the objects of the test process, and records its calls."""
+    monkeypatch.setattr(memory, "freeze_caches", Mock())
+    return memory.freeze_caches

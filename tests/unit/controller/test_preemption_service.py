@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import socket
 from contextlib import asynccontextmanager
-from unittest.mock import Mock
 
 import pytest
 from prometheus_client import CollectorRegistry
@@ -15,25 +14,18 @@ from vgpu_controller import app, config
 from vgpu_controller.preemption import service, writes
 from vgpu_controller.preemption.policy.objects import read_pod
 from vgpu_controller.preemption.service import Preemption, release_all
-from vgpu_daemon import memory, run
+from vgpu_daemon import run
 from vgpu_kube.errors import ApiNotFound, ApiUnavailable
 from vgpu_kube.scheduling import holds
 from vgpu_testkit.preemption.api_server import PreemptionServer
 from vgpu_testkit.preemption.world import WHOLE, World, uid_of
 
-pytestmark = pytest.mark.usefixtures("virtual_time")
+pytestmark = pytest.mark.usefixtures("virtual_time", "freeze_caches")
 
 KEY = "status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption"
 BOTH = ["a/gpu-0", "a/vgpu-0"]
 VICTIMS = ["old1", "old2"]
 DRAIN = {"key": "example.com/drain", "effect": "NoSchedule"}
-
-
-@pytest.fixture(autouse=True)
-def freeze_caches(monkeypatch):
-    """Keeps the job from freezing the objects of the test process."""
-    monkeypatch.setattr(memory, "freeze_caches", Mock())
-    return memory.freeze_caches
 
 
 def _server(**options):

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_daemon import memory
 from vgpu_testkit.webhook.hints import Site
 
 
 @pytest.fixture(autouse=True)
-def _keep_heap(monkeypatch):
+def _keep_heap(freeze_caches):
     """Keeps the leader from freezing the objects of the test process."""
-    monkeypatch.setattr(memory, "freeze_caches", lambda: None)
 
 
 @pytest.fixture
