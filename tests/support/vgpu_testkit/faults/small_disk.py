@@ -7,10 +7,12 @@ import os
 import shutil
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
+from threading import Event
 
 
 @dataclass(frozen=True)
@@ -26,14 +28,11 @@ class SmallDisk:
                 held.callback(os.close, os.open(path, os.O_PATH | os.O_NOFOLLOW))
             filler.mkdir()
             held.callback(shutil.rmtree, filler)
-            try:
-                for number in count():
-                    (filler / str(number if of == "inodes" else 0)).touch()
-                    with (filler / "0").open("ab", buffering=0) as file:
-                        file.write(bytes(0 if of == "inodes" else 1 << 20))
-            except OSError as exc:
-                if exc.errno != errno.ENOSPC:
-                    raise
+            _fill(filler, of)
+            # A file without a name cannot be held, and dra-plugin's check of the disk may have had some open just now.
+            ended = Event()
+            held.callback(held.enter_context(ThreadPoolExecutor()).submit(_keep_filling, filler, of, ended).result)
+            held.callback(ended.set)
             yield
 
     @contextmanager
@@ -58,3 +57,18 @@ def small_disk(directory: Path) -> Iterator[SmallDisk]:
         yield SmallDisk(directory)
     finally:
         subprocess.run(["umount", "--lazy", directory], check=True)
+
+
+def _fill(filler: Path, of: str) -> None:
+    try:
+        for number in count(len(list(filler.iterdir()))):
+            with (filler / str(number if of == "inodes" else 0)).open("ab", buffering=0) as file:
+                file.write(bytes(0 if of == "inodes" else 1 << 20))
+    except OSError as exc:
+        if exc.errno != errno.ENOSPC:
+            raise
+
+
+def _keep_filling(filler: Path, of: str, ended: Event) -> None:
+    while not ended.wait(0.01):
+        _fill(filler, of)
