@@ -8,14 +8,13 @@ import pytest
 from kubernetes_asyncio import client
 from structlog.testing import capture_logs
 
-from vgpu_dra.events.documents import Severity
-from vgpu_dra.events.recorder import NoRecorder
 from vgpu_dra.slices.policy.devices import PublishedDevices
 from vgpu_dra.startup_taint.policy import ServicesStatus
 from vgpu_dra.startup_taint.remover import StartupTaintRemover
 from vgpu_kube.connection import KubeApi
 from vgpu_state.ids import NodeName
 from vgpu_testkit.api.server import ApiServer
+from vgpu_testkit.dra.node_events import NodeEvents
 
 STARTUP = {"key": "startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager", "effect": "NoSchedule"}
 PREFERENCE, OTHER = STARTUP | {"effect": "PreferNoSchedule"}, {"key": "example.com/network", "effect": "NoExecute"}
@@ -23,15 +22,13 @@ _SHARES = PublishedDevices(gpus=(({"name": "vgpu-0", "attributes": {}},),), coun
 _KEPT = "the node keeps its startup taint: "
 
 
-class Node(NoRecorder):
+class Node(NodeEvents):
     """A node that can serve unless it is `unready`. A check of the limits finds `next_fault`."""
 
     def __init__(self, time):
-        self.server, self.events, self._time = ApiServer(node="node-a"), [], time
+        super().__init__()
+        self.server, self._time = ApiServer(node="node-a"), time
         self.unready = self.limits_fault = self.next_fault = None
-
-    def node(self, reason, note, severity=Severity.WARNING):
-        self.events.append((reason.value, note))
 
     def services(self):
         return ServicesStatus(unready=self.unready, limits_fault=self.limits_fault, has_nri_session=True, lacks_registry=False)
@@ -73,7 +70,7 @@ async def test_only_our_taint_is_removed_and_a_node_without_it_is_left_alone(nod
     assert await node.taint(OTHER, for_s=600) == [OTHER]
 
     assert (node.server.count("get"), node.server.count("patch node")) == (1, 1)
-    assert node.events == [("VgpuStartupTaintRemoved", f"removed the taint {STARTUP['key']}")]
+    assert node.recorded == [("VgpuStartupTaintRemoved", "Normal", f"removed the taint {STARTUP['key']}")]
 
 
 async def test_preference_stays_half_a_minute_longer(node):
@@ -92,7 +89,7 @@ async def test_fault_that_only_a_new_check_of_the_limits_finds_keeps_the_taint(n
     node.next_fault = "the library is missing"
 
     assert await node.taint(STARTUP, for_s=40) == [STARTUP]
-    assert node.events == [("VgpuStartupTaintKept", _KEPT + "the library is missing")]
+    assert node.recorded == [("VgpuStartupTaintKept", "Warning", _KEPT + "the library is missing")]
 
 
 async def test_reason_is_reported_after_half_a_minute_when_it_changes_and_every_five_minutes(node):
@@ -101,7 +98,7 @@ async def test_reason_is_reported_after_half_a_minute_when_it_changes_and_every_
         await node.taint(STARTUP, for_s=0)
         for seconds, reason in ((28, "first"), (4, "first"), (290, "first"), (10, "second"), (2, None)):
             assert await node.taints_after(seconds) == [STARTUP]
-            counts.append(len(node.events))
+            counts.append(len(node.recorded))
             node.unready = reason
         assert await node.taints_after(2) == []
 
@@ -115,7 +112,7 @@ async def test_failed_removal_is_retried_ever_more_slowly(node, status, has_link
 
     assert await node.taint(STARTUP, for_s=100) == [STARTUP]
     assert 4 < node.server.count("get") < 20  # each attempt reads the node
-    assert ("autoscaling.md#the-taint-stays" in node.events[0][1]) is has_link
+    assert ("autoscaling.md#the-taint-stays" in node.notes[0]) is has_link
 
     node.server.heal()
     assert await node.taints_after(100) == []

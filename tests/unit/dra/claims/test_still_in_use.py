@@ -7,7 +7,6 @@ import shutil
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -22,6 +21,7 @@ from vgpu_state.claims import ClaimRef, Consumed, PodRef, PreparedResult
 from vgpu_state.errors import NotReady, PreconditionFailed, StorageFailed
 from vgpu_state.ids import ClaimUid, DeviceName
 from vgpu_testkit.dra.assigned import EAGER, assigned, consumer
+from vgpu_testkit.dra.node_events import NodeEvents
 from vgpu_testkit.dra.tree import DraTree, allocated
 from vgpu_testkit.dra.values import (
     BINDING,
@@ -165,16 +165,16 @@ def test_device_is_tainted_from_the_rejection_to_the_release(node: DraTree, kind
 @asynccontextmanager
 async def serving(node: DraTree, virtual_time):
     """Runs the reservations as a new process does. Yields the tainted devices after each change, and the Events."""
-    reservations, published, events = node.claims.reservations, [], []
+    reservations, published, events = node.claims.reservations, [], NodeEvents()
     reservations.recover()
     work = reservations.serve(
-        SimpleNamespace(node=lambda _reason, note, _severity: events.append(note)),
+        events,
         taints=lambda: reservations.with_taints({}),
         on_change=lambda: published.append(reserved(node)),
     )
     async with run.background_tasks({"reservations": work}):
         await virtual_time.advance(1)
-        yield published, events
+        yield published, events.notes
         await virtual_time.advance(1)
 
 

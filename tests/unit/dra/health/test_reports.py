@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from vgpu_daemon.workers import Workers
-from vgpu_dra.events.documents import Reason, Severity
 from vgpu_dra.events.recorder import NoRecorder
 from vgpu_dra.health.reporter import HealthReporter, MetricCounters
 from vgpu_dra.kubelet.health_service import HealthReports, Report
@@ -22,6 +21,7 @@ from vgpu_gpus.inventory import Inventory
 from vgpu_gpus.readings import Event, EventKind
 from vgpu_gpus.xids import XidRules
 from vgpu_state.errors import NotReady
+from vgpu_testkit.dra.node_events import NodeEvents
 from vgpu_testkit.dra.values import INVENTORY, MIG
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
@@ -50,16 +50,6 @@ class Silence:
         """Does nothing."""
 
 
-class Words(NoRecorder):
-    """Keeps what the node was told."""
-
-    def __init__(self) -> None:
-        self.heard: list[tuple[str, str, str]] = []
-
-    def node(self, reason: Reason, note: str, severity: Severity = Severity.WARNING) -> None:
-        self.heard.append((reason.value, severity.value, note))
-
-
 @pytest.fixture
 def clock() -> Clock:
     return Clock()
@@ -84,15 +74,15 @@ async def monitor(tmp_path: Path, clock: Clock) -> AsyncIterator[HealthMonitor]:
 
 
 def test_device_that_gets_no_claims_is_reported_to_the_node_until_it_is_healthy() -> None:
-    words, changes = Words(), list[None]()
-    reporter = HealthReporter(words, on_taints=lambda: changes.append(None))
+    events, changes = NodeEvents(), list[None]()
+    reporter = HealthReporter(events, on_taints=lambda: changes.append(None))
     informing = NodeHealth(boot_id="boot-1", gpus={GPU2: DeviceHealth(benign_xid=13)})
     ill = NodeHealth(boot_id="boot-1", gpus={GPU2: DeviceHealth(critical_xid=79)}, migs={MIG.uuid: DeviceHealth(critical_xid=74)})
 
     for before, now in ((WELL, informing), (informing, ill), (ill, WELL)):
         reporter.report(before, now)
 
-    assert words.heard == [
+    assert events.recorded == [
         (
             "VgpuGpuUnhealthy",
             "Warning",
