@@ -57,6 +57,11 @@ class PoolDevice:
         return self is other or (self.pool is other.pool and not self.counters.keys().isdisjoint(other.counters))
 
 
+def decides_fit(driver_name: str, capacity: str) -> bool:
+    """Whether the capacity can keep a request from fitting. Our spreading levels only decide which GPU a share gets."""
+    return (driver_name, capacity) != (driver.NAME, spreading.CAPACITY)
+
+
 def read_devices(slices: Iterable[Document], taint_rules: Sequence[Document] = ()) -> dict[str, list[PoolDevice]]:
     """The devices of each pool's newest generation, by node."""
     pools: defaultdict[tuple[str, str], dict[int, Pool]] = defaultdict(dict)
@@ -101,9 +106,8 @@ def pools_of_rules(pools: Iterable[str], *rules: Document | None) -> list[str]:
 
 @lru_cache(maxsize=1024)  # equal devices share these values, which saves most of the memory in a large cluster
 def _capacities(driver_name: str, text: str) -> Mapping[str, Capacity]:
-    """Parses a device's capacities without the spreading levels, which decide which GPU a share gets, but never if it fits."""
-    ignored = spreading.CAPACITY if driver_name == driver.NAME else None
-    return {name: read_capacity(capacity) for name, capacity in (json.loads(text) or {}).items() if name != ignored}
+    capacities = json.loads(text) or {}
+    return {name: read_capacity(capacity) for name, capacity in capacities.items() if decides_fit(driver_name, name)}
 
 
 @lru_cache(maxsize=1024)

@@ -8,10 +8,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from vgpu_kube.cluster.kept import Slice
-from vgpu_kube.requests import spreading
 from vgpu_kube.scheduling.capacity import ZERO, read_amounts
 from vgpu_kube.scheduling.claims import DeviceUse, read_allocations
-from vgpu_kube.scheduling.devices import PoolDevice, pools_of_rules, read_devices
+from vgpu_kube.scheduling.devices import PoolDevice, decides_fit, pools_of_rules, read_devices
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
 from vgpu_webhook.packing.hints.policy.pods import VOLUMES, Pod
@@ -115,7 +114,7 @@ def _our_uses(claim: Document | None) -> list[DeviceUse]:
     It omits the spreading level, as `read_devices` does. A followed hint then leaves the GPUs in the state that was planned.
     """
     return [
-        DeviceUse(device, {name: amount for name, amount in consumed.items() if name != spreading.CAPACITY})
+        DeviceUse(device, {name: amount for name, amount in consumed.items() if decides_fit(device.driver, name)})
         for device, consumed in read_allocations(claim or {})
         if device.driver == driver.NAME
     ]

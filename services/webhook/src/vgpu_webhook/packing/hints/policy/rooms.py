@@ -75,7 +75,7 @@ class NodeCapacity:
 
     @cached_property
     def free_gpus(self) -> float:
-        return round(sum(gpu.free for gpu in self.gpus.values()), 6)
+        return _count_free(self.gpus)
 
     @cached_property
     def order(self) -> tuple[bool, float, str]:
@@ -165,8 +165,7 @@ class DeviceDemand:
             if search.uses is None:
                 self._too_full.add(room)
                 continue
-            after = replace(room, known_gpus=search.gpus)
-            candidates.append((_waste(room, after, requests), after.free_gpus, len(candidates), room))
+            candidates.append((_waste(room, search.gpus, requests), _count_free(search.gpus), len(candidates), room))
         return min(candidates)[-1] if candidates else None
 
     def _known_search(self, room: NodeCapacity) -> _Search | None:
@@ -207,14 +206,18 @@ def _may_serve(gpu: _Gpu, request: Request) -> bool:
     return bool(gpu.capacity) and all(amount <= gpu.capacity.get(name, 0) for name, amount in request.capacity.items())
 
 
-def _waste(before: NodeCapacity, after: NodeCapacity, requests: Amounts) -> float:
+def _count_free(gpus: Mapping[object, _Gpu]) -> float:
+    return round(sum(gpu.free for gpu in gpus.values()), 6)
+
+
+def _waste(room: NodeCapacity, gpus_after: Mapping[object, _Gpu], requests: Amounts) -> float:
     """Returns the waste in GPUs: what the pod leaves free on its GPUs, plus those that it leaves without CPU or memory."""
-    left = sum(gpu.free for uuid, gpu in after.gpus.items() if gpu != before.gpus[uuid])
-    return round(left + _stranded(after, requests) - _stranded(before, {}), 6)
+    left = sum(gpu.free for uuid, gpu in gpus_after.items() if gpu != room.gpus[uuid])
+    return round(left + _stranded(room, _count_free(gpus_after), requests) - _stranded(room, room.free_gpus, {}), 6)
 
 
-def _stranded(room: NodeCapacity, requests: Amounts) -> float:
+def _stranded(room: NodeCapacity, free_gpus: float, requests: Amounts) -> float:
     """The free GPUs for which the node no longer has their proportion of its CPU and memory."""
     names = (name for name in ("cpu", "memory") if room.allocatable.get(name))
     fraction = min((float((room.free[name] - requests.get(name, ZERO)) / room.allocatable[name]) for name in names), default=1)
-    return max(room.free_gpus - len(room.gpus) * fraction, 0)
+    return max(free_gpus - len(room.gpus) * fraction, 0)
