@@ -193,7 +193,7 @@ test-kueue: $(READY) native kueue  ## the Kueue and Ray recipes with the real Ku
 	$(BIN)/python -m pytest -m kueue tests/kueue
 
 test-autoscalers: $(READY) autoscalers  ## the manual's pools with the real Karpenter and Cluster Autoscaler on a cluster (root, after `make containerd cluster`)
-	$(BIN)/python -m pytest -m autoscalers tests/autoscalers
+	$(BIN)/python -m pytest -n 2 --dist loadfile -m autoscalers tests/autoscalers
 
 # A guest uses one core, so they run side by side. Each prints its output when it has finished.
 test-vm: $(READY) native containerd crio vm  ## shares on cgroup v2 with systemd in QEMU: with AppArmor, and with SELinux enforcing (root)
