@@ -14,7 +14,7 @@ from vgpu_dra.startup_taint.remover import StartupTaintRemover
 from vgpu_kube.connection import KubeApi
 from vgpu_state.ids import NodeName
 from vgpu_testkit.api.server import ApiServer
-from vgpu_testkit.dra.node_events import NodeEvents
+from vgpu_testkit.logs.node_events import NodeEvents
 
 STARTUP = {"key": "startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager", "effect": "NoSchedule"}
 PREFERENCE, OTHER = STARTUP | {"effect": "PreferNoSchedule"}, {"key": "example.com/network", "effect": "NoExecute"}

@@ -21,7 +21,6 @@ from vgpu_state.claims import ClaimRef, Consumed, PodRef, PreparedResult
 from vgpu_state.errors import NotReady, PreconditionFailed, StorageFailed
 from vgpu_state.ids import ClaimUid, DeviceName
 from vgpu_testkit.dra.assigned import EAGER, assigned, consumer
-from vgpu_testkit.dra.node_events import NodeEvents
 from vgpu_testkit.dra.tree import DraTree, allocated
 from vgpu_testkit.dra.values import (
     BINDING,
@@ -37,6 +36,7 @@ from vgpu_testkit.dra.values import (
     TRAINER,
     WHOLE,
 )
+from vgpu_testkit.logs.node_events import NodeEvents
 
 NEXT = ClaimRef(namespace="serving", name="next", uid=ClaimUid("4a1d2f7e-8f0a-4f57-9d0e-6a6d1b2c7e10"))
 SHARE = replace(TRAINER, consumed=Consumed(cores_percent=10, memory_bytes=45 * GIB))

@@ -21,8 +21,8 @@ from vgpu_gpus.inventory import Inventory
 from vgpu_gpus.readings import Event, EventKind
 from vgpu_gpus.xids import XidRules
 from vgpu_state.errors import NotReady
-from vgpu_testkit.dra.node_events import NodeEvents
 from vgpu_testkit.dra.values import INVENTORY, MIG
+from vgpu_testkit.logs.node_events import NodeEvents
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

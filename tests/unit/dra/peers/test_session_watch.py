@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from vgpu_dra.peers.session_watch import SessionWatch
-from vgpu_testkit.dra.node_events import NodeEvents
+from vgpu_testkit.logs.node_events import NodeEvents
 from vgpu_testkit.messages import Mentions
 
 
