@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Runs the demo and the tests as on a restricted machine: without root and user namespaces, on conda-forge's Python, and in a long
 # path with spaces and non-ASCII letters. Needs micromamba. Root runs it as nobody.
-# Usage: run.sh [--all]. Without --all it runs only the unit tests that depend most on the machine.
+# Usage: run.sh [--all]. Without --all it runs only the unit tests that depend most on the machine or the Python version.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/support/packages.sh
 
 SAMPLE=(
+  tests/unit/controller/test_preemption_service.py
   tests/unit/daemon/{test_child_process,kernel/test_syscalls}.py
   tests/unit/demo/test_{app,report,requirements}.py
   tests/unit/dra/library/test_library_probe.py

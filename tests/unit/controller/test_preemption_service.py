@@ -397,3 +397,4 @@ async def test_stopped_replica_fails_if_a_taint_may_remain(monkeypatch, short_di
         await _run_replica(server, monkeypatch, short_dir, lambda: server.failures.update({"patch nodes": 503}))
 
     assert raised.group_contains(ApiUnavailable)
+    assert server.requests[-1] == "update leases"

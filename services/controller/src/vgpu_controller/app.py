@@ -79,8 +79,11 @@ class App:
                 await stop.wait()
             if self._config.has_preemption:
                 await cleanup.leave(self._api, namespace=self._config.namespace, own_pod=socket.gethostname())
-        finally:
+        except asyncio.CancelledError:
             self._is_inactive.set()
+            raise
+        # Not after a failure, which ends `serve` by itself. `serve` would cancel the election, and that could hide the failure.
+        self._is_inactive.set()
 
 
 async def _keep_running(name: str, job: Job) -> None:
