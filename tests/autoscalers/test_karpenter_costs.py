@@ -38,8 +38,9 @@ def results(cluster, request):
         yield futures
 
 
-def _end_half(site, pools, *, count, nodes):
+def _end_half(ours, control, *, gib, count, nodes):
     """Fills each pool with its pods, ends every other pod, and waits until half of its nodes are gone."""
+    pools = {ours: share(gib), control: PLAIN}
     for pool, limits in pools.items():
         pool.allow_disruption("0")
         for _ in range(count):
@@ -53,15 +54,17 @@ def _end_half(site, pools, *, count, nodes):
     for pool in pools:
         pool.wait_settled(pods=count // 2, nodes=nodes // 2)
         print(pool.name, pool.launches(), pool.evictions())
-        assert (len(pool.launches()), set(pool.evictions().values())) == (nodes, {1})
+        assert len(pool.launches()) == nodes
+    # A control's pod can be evicted twice: the scheduler moves it to the emptiest node, which Karpenter may remove next.
+    assert set(ours.evictions().values()) == {1}
 
 
 def small_shares_shrink_to_the_gpus_of_a_control_with_time_slicing(site):
-    _end_half(site, {site.add_pool("ours"): share(24), site.add_control("control", "p5.sliced"): PLAIN}, count=12, nodes=4)
+    _end_half(site.add_pool("ours"), site.add_control("control", "p5.sliced"), gib=24, count=12, nodes=4)
 
 
 def nodes_with_eight_gpus_shrink_to_the_gpus_of_a_control(site):
-    _end_half(site, {site.add_pool("ours", _EIGHT): share(60), site.add_control("control", _EIGHT): PLAIN}, count=16, nodes=2)
+    _end_half(site.add_pool("ours", _EIGHT), site.add_control("control", _EIGHT), gib=60, count=16, nodes=2)
 
 
 def _arrange(site, *layout, labels=None, **fields):
