@@ -65,14 +65,15 @@ def test_queued_ray_cluster_is_charged_once_and_resumes_after_its_preemption(
     _wait_workers(namespace, 2)
     assert kueue.usage_by_pod_set(name)["gpu"] == {"cpu": "20m", "memory": "32Mi", _MEMORY: "32Gi", "nvidia.com/gpu": "0"}
     job = yaml.safe_load((RECIPE / "short-form.yaml").read_text())
+    job["metadata"]["name"] = "urgent"  # Both recipes have the same name, by which the kit finds a Workload.
     job["spec"]["parallelism"] = 4
     job["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["manager.nvidia.com/memory"] = "76Gi"
 
     kueue.cluster.api.create("/apis/batch/v1/namespaces/default/jobs", job)
 
-    assert kueue.usage("short-form")[_MEMORY] == "304Gi"
+    assert kueue.usage("urgent")[_MEMORY] == "304Gi"
     _wait_workers(namespace, 0)
 
-    kubectl(kueue.cluster, "delete", "job", "short-form")
+    kubectl(kueue.cluster, "delete", "job", "urgent")
 
     _wait_workers(namespace, 2)
