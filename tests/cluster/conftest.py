@@ -46,6 +46,7 @@ if _RELEASE < "1.37":  # DeviceTaintRules are off by default
 # run. The groups take about equally long. A module that discards the shared installation follows those that keep it.
 # test_manual_examples comes first: the policies that other modules leave reject the short form, because no webhook runs.
 # A module that starts a cluster of its own, such as test_crio, is in no group, and runs in a process that is free.
+# test_switching gets the first free process, because it waits twice for five minutes, in which the others can work.
 _GROUPS = {
     "device-plugin": "gpu_owners every_kind_of_pod device_plugin mps resize admission claim_consumers cluster health idle "
     "slice_rules webhook_migration webhook_old_names_without_nodes webhook_warnings why_oracle mig_layouts "
@@ -58,6 +59,7 @@ _GROUPS = {
     "nvidia_claims dynamic_mig kubectl_mig sharing",
     "processes": "manual_examples assignment_modes rolling vgpu_kills playground rollback upgrade token webhook_budgets "
     "pool_modes restore startup_taint placeholders write_policies",
+    "switching": "switching",
 }
 _GROUP_OF = {f"test_{module}": group for group, modules in _GROUPS.items() for module in modules.split()}
 
