@@ -115,6 +115,10 @@ class _Search:
         """What they would leave of each GPU."""
         return self.room.after({}, self.uses or ()).gpus
 
+    @cached_property
+    def free_gpus(self) -> float:
+        return _count_free(self.gpus)
+
 
 class DeviceDemand:
     """The unallocated claims of a pod. It remembers its result for each node, so equal pods should share one."""
@@ -165,7 +169,7 @@ class DeviceDemand:
             if search.uses is None:
                 self._too_full.add(room)
                 continue
-            candidates.append((_waste(room, search.gpus, requests), _count_free(search.gpus), len(candidates), room))
+            candidates.append((_waste(room, search, requests), search.free_gpus, len(candidates), room))
         return min(candidates)[-1] if candidates else None
 
     def _known_search(self, room: NodeCapacity) -> _Search | None:
@@ -210,10 +214,10 @@ def _count_free(gpus: Mapping[object, _Gpu]) -> float:
     return round(sum(gpu.free for gpu in gpus.values()), 6)
 
 
-def _waste(room: NodeCapacity, gpus_after: Mapping[object, _Gpu], requests: Amounts) -> float:
+def _waste(room: NodeCapacity, search: _Search, requests: Amounts) -> float:
     """Returns the waste in GPUs: what the pod leaves free on its GPUs, plus those that it leaves without CPU or memory."""
-    left = sum(gpu.free for uuid, gpu in gpus_after.items() if gpu != room.gpus[uuid])
-    return round(left + _stranded(room, _count_free(gpus_after), requests) - _stranded(room, room.free_gpus, {}), 6)
+    left = sum(gpu.free for uuid, gpu in search.gpus.items() if gpu != room.gpus[uuid])
+    return round(left + _stranded(room, search.free_gpus, requests) - _stranded(room, room.free_gpus, {}), 6)
 
 
 def _stranded(room: NodeCapacity, free_gpus: float, requests: Amounts) -> float:
