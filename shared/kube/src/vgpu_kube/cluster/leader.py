@@ -46,6 +46,7 @@ class Election:
         """Waits to become the leader, and runs `work` until another replica has the Lease, or no renewal has succeeded for 10 s.
 
         Call it again to campaign again. If it is cancelled, or `work` fails, it releases the Lease after `work` has exited.
+        A cancellation during that release replaces the failure, and leaves the Lease to expire.
         """
         acquired_s = await self._acquire()
         try:
