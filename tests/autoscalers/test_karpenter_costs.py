@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 import time
 from datetime import datetime
-from statistics import median
+from statistics import mean
 
 import pytest
 
@@ -214,7 +214,8 @@ def trickle_of_shares_waits_at_most_30_seconds_longer_than_a_control(site):
         pool.wait_settled(pods=16)
     ours, control = (_waits_s(pool, names[pool]) for pool in pools)
     print(f"waits of shares: {ours}; of the control: {control}")
-    assert median(ours) <= median(control) + 30
+    # A new node goes to any of the pending pods. That choice can move the median by a minute, but does not change the mean.
+    assert mean(ours) <= mean(control) + 30
     assert [len(pool.launches()) for pool in pools] == [16, 16]
 
 
