@@ -57,7 +57,10 @@ class Kueue:
     def workload(self, job: str) -> Object:
         """The job's Workload. Empty until Kueue has created it."""
         found = self.cluster.api.get(WORKLOADS)["items"]
-        return next((workload for workload in found if workload["metadata"]["ownerReferences"][0]["name"] == job), {})
+        owned = [workload for workload in found if workload["metadata"]["ownerReferences"][0]["name"] == job]
+        kinds = sorted({workload["metadata"]["ownerReferences"][0]["kind"] for workload in owned})
+        assert len(kinds) <= 1, f"jobs of the kinds {kinds} are all named {job}: give each a name of its own"
+        return owned[0] if owned else {}
 
     def usage(self, job: str) -> dict[str, str]:
         """What Kueue charges for the job, once it is admitted."""
