@@ -182,7 +182,7 @@ def side_by_side(
 
 
 def play_alone(play: Play, cluster: Cluster, launched: Mapping[str, str]) -> None:
-    """Plays the scenario, and returns when its nodes are gone."""
+    """Plays the scenario, and waits until its nodes are gone, even if it fails. Only Karpenter removes their finalizers."""
     with ExitStack() as stack:
         scenario = Scenario(cluster, stack, launched)
         try:
@@ -191,4 +191,5 @@ def play_alone(play: Play, cluster: Cluster, launched: Mapping[str, str]) -> Non
             cluster.api.delete(f"/apis/policy/v1/namespaces/{scenario.name}/poddisruptionbudgets")
             cluster.api.delete(scenario.replica_sets)
             cluster.api.delete(scenario.pods, grace_s=0)
-    scenario.wait(lambda: scenario.name not in str(cluster.api.get(f"{KARPENTER}/nodeclaims")), "its NodeClaims are gone")
+            stack.close()
+            scenario.wait(lambda: scenario.name not in str(cluster.api.get(f"{KARPENTER}/nodeclaims")), "its NodeClaims are gone")
