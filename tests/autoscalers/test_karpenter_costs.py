@@ -78,7 +78,8 @@ def _arrange(site, *layout, labels=None, **fields):
     nodes, names = [node["metadata"]["name"] for node in pool.nodes()], []
     for node, sizes in zip(nodes, layout, strict=True):
         _cordon_all_but(site, nodes, [node])
-        names += [pool.submit(share(gib), **fields) for gib in sizes]
+        # Karpenter places the pod with most CPU first. Equal pods of the same second would be ordered by their random UIDs.
+        names += [pool.submit(share(gib), cpu=f"{1000 + gib}m", **fields) for gib in sizes]
         pool.wait_settled(pods=len(names))
     _cordon_all_but(site, nodes, nodes)
     assert [pool.placement()[name] for name in names] == [node for node, sizes in zip(nodes, layout, strict=True) for _ in sizes]
@@ -168,7 +169,7 @@ def resized_pods_keep_their_nodes_which_can_still_be_drained(site):
 def shares_that_fit_in_only_one_order_cost_at_most_one_launch_and_no_loop(site):
     """Only the third node can go: 40 GiB fit on the first node, and 30 GiB on the second, but also on the first.
 
-    Karpenter places the older pod first. The scheduler gets their replacements in any order.
+    Karpenter places the larger pod first. The scheduler gets their replacements in any order.
     """
     pool, names = _arrange(site, [39], [49], [40, 30])
     for name in names[:2]:
