@@ -75,7 +75,7 @@ class NodeCapacity:
 
     @cached_property
     def free_gpus(self) -> float:
-        return _count_free(self.gpus)
+        return round(sum(gpu.free for gpu in self.gpus.values()), 6)
 
     @cached_property
     def order(self) -> tuple[bool, float, str]:
@@ -111,13 +111,9 @@ class _Search:
     uses: list[DeviceUse] | None
 
     @cached_property
-    def gpus(self) -> Mapping[object, _Gpu]:
-        """What they would leave of each GPU."""
-        return self.room.after({}, self.uses or ()).gpus
-
-    @cached_property
-    def free_gpus(self) -> float:
-        return _count_free(self.gpus)
+    def after(self) -> NodeCapacity:
+        """The node with the claims allocated. Only its GPUs are current, because searches are reused."""
+        return self.room.after({}, self.uses or ())
 
 
 class DeviceDemand:
@@ -169,7 +165,7 @@ class DeviceDemand:
             if search.uses is None:
                 self._too_full.add(room)
                 continue
-            candidates.append((_waste(room, search, requests), search.free_gpus, len(candidates), room))
+            candidates.append((_waste(room, search.after, requests), search.after.free_gpus, len(candidates), room))
         return min(candidates)[-1] if candidates else None
 
     def _known_search(self, room: NodeCapacity) -> _Search | None:
@@ -210,14 +206,10 @@ def _may_serve(gpu: _Gpu, request: Request) -> bool:
     return bool(gpu.capacity) and all(amount <= gpu.capacity.get(name, 0) for name, amount in request.capacity.items())
 
 
-def _count_free(gpus: Mapping[object, _Gpu]) -> float:
-    return round(sum(gpu.free for gpu in gpus.values()), 6)
-
-
-def _waste(room: NodeCapacity, search: _Search, requests: Amounts) -> float:
+def _waste(room: NodeCapacity, after: NodeCapacity, requests: Amounts) -> float:
     """Returns the waste in GPUs: what the pod leaves free on its GPUs, plus those that it leaves without CPU or memory."""
-    left = sum(gpu.free for uuid, gpu in search.gpus.items() if gpu != room.gpus[uuid])
-    return round(left + _stranded(room, search.free_gpus, requests) - _stranded(room, room.free_gpus, {}), 6)
+    left = sum(gpu.free for uuid, gpu in after.gpus.items() if gpu != room.gpus[uuid])
+    return round(left + _stranded(room, after.free_gpus, requests) - _stranded(room, room.free_gpus, {}), 6)
 
 
 def _stranded(room: NodeCapacity, free_gpus: float, requests: Amounts) -> float:
