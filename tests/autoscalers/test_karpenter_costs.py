@@ -233,7 +233,7 @@ def only_a_share_gets_a_node_of_the_pool_beside_other_pools(site):
     plugin.wait_settled(pods=1, nodes=1)
     assert ours.launches() == []
 
-    ours.submit(share(24))
+    ours.submit(share(24), cpu="2")  # more than the pending plain pod: see test_displaced_placeholder.py
 
     ours.wait_settled(pods=1, nodes=1)
     assert [pool.launches() for pool in (cpus, plugin, ours)] == [["m6.4xlarge"], [_ONE], [_ONE]]
