@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
@@ -173,6 +174,45 @@ async def test_call_on_an_inherited_socket_finishes_although_a_third_pod_takes_o
 
         assert [device.device_name for device in await preparing] == ["gpu-5"]
         assert await stopping == 0
+    finally:
+        for dra in (first, second, third):
+            dra.kill()
+
+
+@pytest.mark.parametrize("is_stalled", [False, True], ids=["slow kubelet", "stalled kubelet"])
+async def test_own_socket_serves_until_kubelet_has_disconnected_from_the_inherited_one(bench: DraBench, is_stalled: bool) -> None:
+    """If kubelet noticed the end of the newer connection first, it would call the inherited socket, which is gone."""
+    CLAIM.write(bench.claims)
+    bench.dra.timers[timers.RETIRE_SOCKETS] = timers.NEVER_S
+    bench.dra.timers[timers.KUBELET_DISCONNECT] = 0.01 if is_stalled else timers.NEVER_S
+    first, second, third = (_of_pod(bench.dra, pod_uid) for pod_uid in (ONE_POD, ANOTHER_POD, THIRD_POD))
+    bench.dra = first
+    await bench.start()
+    kubelet = bench.kubelet
+    assert kubelet is not None
+    second.start()
+    try:
+        await second.stands_by()
+        assert await asyncio.to_thread(first.stop) == 0
+        bench.dra = second
+        await kubelet.until(lambda: len(kubelet.connected_endpoints(DRIVER)) == 2)
+        third.start()
+        await third.stands_by()
+        reader, writer = await asyncio.open_unix_connection(_service(bench, ONE_POD))
+        with closing(writer):
+            await reader.readexactly(1)  # the server has accepted the connection
+            stopping = asyncio.create_task(asyncio.to_thread(second.stop))
+            await reader.read()
+            if is_stalled:
+                await stopping
+            else:
+                await bench.prepare(CLAIM)
+                await bench.unprepare(CLAIM)
+                assert kubelet.connected_endpoints(DRIVER) == (_service(bench, ANOTHER_POD),)
+                assert not stopping.done()
+
+        assert await stopping == 0
+        assert list(bench.node.kubelet_dir.glob(f"plugins*/**/*{ONE_POD}*")) == []
     finally:
         for dra in (first, second, third):
             dra.kill()

@@ -32,6 +32,7 @@ _HANDOVER_DRAIN_S = 0.5
 _REGISTRATION_TIMEOUT_S = 30.0  # after a failed registration kubelet may never try the socket again (kubernetes#133725)
 # How long inherited sockets stay after kubelet has registered our own. A call of kubelet takes at most 45 s.
 RETIRE_S = 60.0
+_DISCONNECT_S = 1.0  # how long to wait for kubelet to close its connection to an inherited socket
 _LIMITS = PeerLimits(max_message_bytes=4 << 20)
 
 
@@ -54,8 +55,8 @@ class _ServedSocket:
     def withdraw(self) -> None:
         sockets.withdraw(self.path, self._identity)
 
-    async def stop(self, drain_s: float) -> None:
-        await self._server.stop(drain_s)
+    async def stop(self, drain_s: float, *, disconnect_s: float = 0.0) -> None:
+        await self._server.stop(drain_s, disconnect_s=disconnect_s)
 
 
 class KubeletSockets:
@@ -145,9 +146,13 @@ class KubeletSockets:
                 listening.withdraw()
 
     async def _retire(self, drain_s: float) -> None:
-        """Drains the inherited sockets, and only then removes them: kubelet cancels the calls on an endpoint that it loses."""
+        """Drains the inherited sockets, and only then removes them: kubelet cancels the calls on an endpoint that it loses.
+
+        Waits until kubelet has disconnected from them. It calls the newest endpoint that it counts as connected, so it would call
+        a removed socket if it noticed the end of the connection to our own socket first.
+        """
         for retiring in self._retiring:
-            await retiring.stop(drain_s)
+            await retiring.stop(drain_s, disconnect_s=_DISCONNECT_S)
         for retiring in reversed(self._retiring):
             retiring.withdraw()
         self._retiring = ()

@@ -13,7 +13,7 @@ _BATCH_BYTES = 64 << 10  # asyncio's high-water mark, so that a large message st
 
 
 class BatchingTransport(asyncio.Transport):
-    """A transport that batches writes, with only the methods that grpclib uses. `close` and `abort` flush first."""
+    """A transport that batches writes, with only the methods that are used. `write_eof`, `close` and `abort` flush first."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
         super().__init__()
@@ -27,6 +27,10 @@ class BatchingTransport(asyncio.Transport):
         self._batch += data
         if len(self._batch) >= _BATCH_BYTES:
             self.flush()
+
+    def write_eof(self) -> None:
+        self.flush()
+        self._transport.write_eof()
 
     def close(self) -> None:
         self.flush()

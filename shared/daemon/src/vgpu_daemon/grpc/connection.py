@@ -20,6 +20,7 @@ from vgpu_daemon.grpc.batching import BatchingTransport
 from vgpu_daemon.grpc.limits.connections import ConcurrencyLimit, ConnectionLimiter
 from vgpu_daemon.grpc.limits.traffic import TrafficCounter, TrafficLimit
 from vgpu_daemon.grpc.streams import BoundedProcessor
+from vgpu_daemon.waiting import is_set_within
 
 _log = structlog.get_logger()
 
@@ -71,6 +72,7 @@ class Connection(H2Protocol):
         self._on_end = on_end
         self._is_rejected = False
         self._is_closed = True  # until connection_made()
+        self._is_lost = asyncio.Event()
         self._idle_timer: asyncio.TimerHandle | None = None
         self._traffic = None if limits.budget is None else TrafficCounter(limits.budget)
 
@@ -109,6 +111,7 @@ class Connection(H2Protocol):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self._is_closed = True
+        self._is_lost.set()
         if self._idle_timer is not None:
             self._idle_timer.cancel()
         self._on_end(self)
@@ -139,6 +142,18 @@ class Connection(H2Protocol):
         """Closes the connection and cancels its calls."""
         if not self._is_closed:
             self._is_closed = True
+            self.processor.close(reason)
+
+    async def close_after_client(self, reason: str, *, within_s: float) -> None:
+        """Sends EOF, waits up to `within_s` seconds for the client to close its end, and closes the connection."""
+        if self._is_closed or self.connection.is_closing():
+            return
+        self._is_closed = True
+        self.handler.close()  # cancels the calls, whose answers could not be sent
+        try:
+            cast(Any, self.connection)._transport.write_eof()
+            await is_set_within(self._is_lost, within_s)
+        finally:
             self.processor.close(reason)
 
     def _watch_idleness(self) -> None:

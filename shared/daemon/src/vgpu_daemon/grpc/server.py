@@ -140,12 +140,14 @@ class GrpcServer:
             if all(connection.has_called and not connection.door.turns.is_busy for connection in self.connections):
                 return
 
-    async def stop(self, grace_s: float) -> None:
+    async def stop(self, grace_s: float, *, disconnect_s: float = 0.0) -> None:
         """Rejects new connections and calls, waits up to `grace_s` seconds for the running calls, then closes all connections.
 
         A server-streaming call never finishes by itself, so it is cancelled immediately. Calls that still run after the grace
         period are reported as not processed: grpc-go, and therefore kubelet, retries them on a new connection. So every call must
         be idempotent.
+
+        Each client gets `disconnect_s` seconds to close its end first, which shows that it has noticed the stop.
         """
         server = self._server
         if server is None:
@@ -161,8 +163,14 @@ class GrpcServer:
             for connection in self.connections if running else ():
                 connection.send_goaway(last_processed=0)
         await server.cancel_calls()
+        await self._close_connections(disconnect_s)
+
+    async def _close_connections(self, disconnect_s: float) -> None:
         for connection in list(self.connections):
-            connection.close("server stopped")
+            if disconnect_s:
+                await connection.close_after_client("server stopped", within_s=disconnect_s)
+            else:
+                connection.close("server stopped")
 
     def _guarded(self, path: str, handler: Handler) -> Handler:
         """Wraps the handler so that it turns domain errors into gRPC statuses and rejects incomplete requests."""
