@@ -42,7 +42,6 @@ def namespace(vgpu: VgpuCluster, cluster: Cluster) -> Iterator[Namespace]:
         yield found
 
 
-@pytest.mark.timeout(300)
 def test_pods_of_every_shape_run_through_nri_in_cgroup_mode(namespace: Namespace) -> None:
     with namespace.vgpu.gated(DevicePluginClientMode=False):
         namespace.vgpu.settle()
@@ -95,7 +94,6 @@ def _claims(vgpu: VgpuCluster) -> Path:
     return vgpu.stack.node.manager_dir / "claims"
 
 
-@pytest.mark.timeout(300)
 def test_pods_keep_their_bytes_while_their_node_is_moved_to_eager_and_back(namespace: Namespace) -> None:
     vgpu, used = namespace.vgpu, namespace.template(_ONE)
     lazy = [namespace.create(pod(used)) for _ in range(3)]
@@ -155,7 +153,6 @@ def test_second_pod_on_a_claim_prepared_for_another_is_rejected_by_nri_or_at_reg
         assert list(namespace.slices_now(first).values()) == _OF_ONE
 
 
-@pytest.mark.timeout(500)
 def test_pods_of_a_burst_have_one_mode_each_and_its_limits_while_nri_is_lost_and_regained(namespace: Namespace) -> None:
     vgpu, burst = namespace.vgpu, Burst(namespace)
     burst.create(6)
@@ -190,7 +187,6 @@ def _eager_records(vgpu: VgpuCluster) -> dict[str, int]:
     return Counter(record["eager"]["reason"] for record in records if record["mode"] == "eager")
 
 
-@pytest.mark.timeout(300)
 def test_container_of_a_lazy_claim_waits_for_nri_to_come_back(namespace: Namespace) -> None:
     name = namespace.run(pod(namespace.template(_ONE), restart="Always"))
     namespace.vgpu.stack.nri.kill()

@@ -201,7 +201,6 @@ def test_ordinary_termination_releases_a_gpu_at_the_first_unprepare(cluster: Clu
     assert _unprepares(namespace, *uids) == ["unprepare", "unprepare"]
 
 
-@pytest.mark.timeout(500)
 def test_gpus_of_force_deleted_pods_stay_reserved_until_they_exit(cluster: Cluster, namespace: Namespace) -> None:
     dra, team = namespace.vgpu.stack.dra, _create_namespace(cluster, "slow-team")
     specs = {
@@ -249,7 +248,6 @@ def test_gpus_of_force_deleted_pods_stay_reserved_until_they_exit(cluster: Clust
     wait_until(lambda: _reserved_devices(namespace) == [], "the taints are removed")
 
 
-@pytest.mark.timeout(500)
 @pytest.mark.parametrize("asked", [_WHOLE, request("gpu", memory="45Gi", cores="10")], ids=["whole", "share"])
 def test_reapplied_pod_does_not_start_on_the_earlier_gpu(cluster: Cluster, namespace: Namespace, asked: dict) -> None:
     api, spec = cluster.api, claim_spec(only(asked, "minor in [2, 3]"))

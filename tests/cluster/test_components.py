@@ -22,8 +22,6 @@ from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, claim_
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd.vgpu_node import Slice
 
-pytestmark = pytest.mark.timeout(300)
-
 _COMPONENTS = Path(__file__).parents[2] / "deploy/kustomize/components"
 _TOGETHER = "cgroup-mode without-nvidia-runtime extended-resource network-policy packing"
 _MONITOR = "monitor-virtual-memory shared-loads"

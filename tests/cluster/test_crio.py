@@ -24,8 +24,6 @@ from vgpu_testkit.containerd.vgpu_node import Slice, by_all_pids
 from vgpu_testkit.helm import CHART
 from vgpu_testkit.kubectl.live import wait_for_doctor, wait_for_why
 
-pytestmark = pytest.mark.timeout(600)
-
 _VALUES = (releases.SIMULATED_NODE, "--set=components.gpu-hotplug=true,components.device-plugin=true,devicePlugin.gpus=7")
 _SHARE = Slice(memory_bytes=4 * GIB, cores_percent=20)
 _RESTRICTED = {

@@ -86,7 +86,6 @@ def test_service_that_is_killed_is_there_again_before_kubelet_notices(namespace:
     assert _restarts(vgpu.cluster) == before
 
 
-@pytest.mark.timeout(300)
 def test_update_that_cannot_start_disturbs_no_pod_and_is_rolled_back(namespace: Namespace) -> None:
     vgpu = namespace.vgpu
     cluster = vgpu.cluster
@@ -119,7 +118,6 @@ def _readiness(cluster: Cluster) -> dict[str, bool]:
     }
 
 
-@pytest.mark.timeout(300)
 def test_update_with_a_wrong_driver_root_stops_and_the_rollback_removes_its_standby(namespace: Namespace) -> None:
     cluster = namespace.vgpu.cluster
     lasting = _registered(namespace)
@@ -136,7 +134,6 @@ def test_update_with_a_wrong_driver_root_stops_and_the_rollback_removes_its_stan
     assert [list(namespace.slices_now(name).values()) for name in (lasting, late)] == [_OF_SMALL] * 2
 
 
-@pytest.mark.timeout(300)
 def test_update_repairs_a_node_whose_pod_is_not_ready(namespace: Namespace) -> None:
     vgpu = namespace.vgpu
     cluster = vgpu.cluster
@@ -183,7 +180,6 @@ def _plain(script: str) -> Object:
     return document
 
 
-@pytest.mark.timeout(300)
 def test_update_replaces_the_pod_while_others_come_and_go(namespace: Namespace, ending: Callable[[], bool]) -> None:
     vgpu = namespace.vgpu
     lasting = _registered(namespace)

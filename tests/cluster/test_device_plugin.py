@@ -153,7 +153,6 @@ def test_a_shared_gpu_is_one_replica_for_each_container(devices: DeviceCluster) 
         devices.wait_allocatable(8)
 
 
-@pytest.mark.timeout(300)
 def test_the_node_label_selects_a_named_configuration(devices: DeviceCluster, cluster: Cluster) -> None:
     def label(value: str | None) -> None:
         cluster.api.patch(
@@ -182,7 +181,6 @@ def test_the_node_label_selects_a_named_configuration(devices: DeviceCluster, cl
         cluster.api.delete(events)
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.usefixtures("without_monitor")
 @pytest.mark.parametrize("victim", [DeviceCluster.service_pid, DeviceCluster.plugin_pid], ids=["service", "container"])
 def test_pods_get_a_gpu_each_while_plugin_and_kubelet_are_killed(

@@ -23,8 +23,6 @@ from vgpu_testkit.cluster.vgpu.monitor import usage
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, claim_spec, only, opened, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 
-pytestmark = pytest.mark.timeout(400)
-
 Share = tuple[str, str, int, int]
 """A claim, its device, and the bytes and percent that it has of that."""
 

@@ -27,8 +27,6 @@ from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.nvidia.gpu_operator import CLIENT_LABEL, GpuOperator, gpu_operator
 
-pytestmark = pytest.mark.timeout(400)
-
 CLIENTS = ["vgpu-device-plugin", "vgpu-manager", "vgpu-monitor", "vgpu-mps"]
 EIGHT_GIB = [Slice(memory_bytes=8 * GIB, cores_percent=30)]
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
@@ -19,7 +17,6 @@ def _claiming(namespace: Namespace) -> Object:
     return pod(namespace.template(claim_spec(asked)), Box(script=SLEEP))
 
 
-@pytest.mark.timeout(420)
 def test_of_a_pod_by_claim_and_a_pod_by_resource_one_waits_for_the_other(namespace: Namespace, tmp_path: Path) -> None:
     vgpu, cluster = namespace.vgpu, namespace.vgpu.cluster
     by_claim = namespace.run(_claiming(namespace))

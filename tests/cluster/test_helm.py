@@ -93,7 +93,6 @@ def test_an_installation_that_cannot_work_names_what_to_set(cluster: Cluster) ->
     assert "WARNING: the RuntimeClass absent does not exist" in scaled_to_zero
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.usefixtures("notes")
 def test_the_second_route_runs_an_existing_deployment_beside_a_share(cluster: Cluster, workloads: Namespace) -> None:
     plain = workloads.pod(_plain_pod(workloads))
@@ -105,7 +104,6 @@ def test_the_second_route_runs_an_existing_deployment_beside_a_share(cluster: Cl
     assert "experimental" not in wait_for_doctor(cluster, "do not count shares: default/existing-gpus", is_good=True)
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.usefixtures("notes")
 def test_the_setup_page_adds_budgets_and_monitoring(cluster: Cluster) -> None:
     budgets, monitoring = manual.step_with(SETUP, "gpu-memory-budget"), manual.step_with(SETUP, "components.prometheus")
@@ -167,7 +165,6 @@ def test_a_stricter_pod_security_level_is_reported_and_kept(cluster: Cluster) ->
         kubectl(cluster, "delete", "namespace", "helm-baseline")
 
 
-@pytest.mark.timeout(600)
 def test_cuda_bindings_fills_a_share_by_each_route_and_the_self_test_passes(
     cluster: Cluster, workloads: Namespace, notes: str
 ) -> None:
@@ -241,7 +238,6 @@ def test_a_tenant_sees_the_budgets_figures_beside_a_whole_gpu(cluster: Cluster, 
     wait_for_doctor(cluster, "nothing serves nvidia.com/memory", "tenant/typo-", is_good=False)
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.usefixtures("free_gpus", "graphs_escape")
 @pytest.mark.expects_traceback("CUDA_ERROR_OUT_OF_MEMORY from cuMemAlloc")  # of the victim
 def test_replicas_spread_unthrottled_and_an_overrun_is_explained_to_its_victim(

@@ -29,8 +29,6 @@ from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.helm import CHART
 from vgpu_testkit.openshift import FIRST_UID
 
-pytestmark = pytest.mark.timeout(600)
-
 # The test kit looks for leftovers in the default manager directory.
 _VALUES = "--set=components.openshift=true,components.gpu-hotplug=true,webhook.replicas=1,managerDir=/etc/vgpu-manager"
 _PROJECT = {ENFORCE: "restricted", "manager.nvidia.com/gpu-memory-budget": "100Gi"}

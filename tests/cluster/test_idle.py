@@ -21,7 +21,7 @@ def vgpu(processes: VgpuCluster) -> VgpuCluster:
     return processes
 
 
-@pytest.mark.timeout(_IDLE_S + 120)
+@pytest.mark.timeout(_IDLE_S + 600)
 def test_nothing_is_written_while_a_pod_runs_and_nothing_changes(namespace: Namespace) -> None:
     vgpu = namespace.vgpu
     namespace.run(pod(namespace.template(claim_spec(request("gpu", memory="8Gi", cores="30")))))

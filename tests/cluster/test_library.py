@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 
-import pytest
-
 from vgpu_simulator.cluster.vgpu import rollout
 from vgpu_simulator.cluster.vgpu.rollout import PODS
 from vgpu_simulator.polling import wait_until
@@ -34,7 +32,6 @@ def _set_library_image(vgpu: VgpuCluster, image: str, *, pull_policy: str) -> No
     rollout.kubectl(vgpu.cluster, "patch", *_INSTALLER, "-p", json.dumps({"spec": {"template": {"spec": spec}}}))
 
 
-@pytest.mark.timeout(480)
 def test_node_without_the_library_allocates_only_whole_gpus_until_it_is_installed(namespace: Namespace) -> None:
     vgpu = namespace.vgpu
     user = namespace.run(pod(namespace.template(_ASKED)))

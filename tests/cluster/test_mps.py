@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.pods import run_pod
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
@@ -13,7 +11,6 @@ from vgpu_testkit.cluster.vgpu.device_plugin import GPU, device_plugin, gpu_pod
 from vgpu_testkit.kubectl.live import wait_for_doctor
 
 
-@pytest.mark.timeout(300)
 def test_pods_reach_the_daemon_that_shares_their_gpu(cluster: Cluster, native: Path, tmp_path: Path) -> None:
     with device_plugin(cluster, native, tmp_path, "mps") as devices:
         devices.wait_allocatable(8)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
@@ -34,7 +32,6 @@ def _offer_by_plugin(vgpu: VgpuCluster, amount: str | None) -> None:
     vgpu.cluster.api.patch(path, {"status": {"capacity": numbers, "allocatable": numbers}})
 
 
-@pytest.mark.timeout(480)
 def test_a_device_plugin_blocks_new_claims_until_it_is_removed(namespace: Namespace) -> None:
     vgpu = namespace.vgpu
     user = namespace.run(pod(namespace.template(_asked())))

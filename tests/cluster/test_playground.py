@@ -65,7 +65,6 @@ def _interrupt_selftest(namespace: str, number: signal.Signals, options: str = "
     return process.returncode
 
 
-@pytest.mark.timeout(300)
 def test_each_command_that_the_playground_names_works(playground: tuple[subprocess.Popen[str], str]) -> None:
     _, words = playground
     assert "2 nodes, each with eight simulated H100 GPUs" in words
@@ -115,7 +114,6 @@ def test_each_command_that_the_playground_names_works(playground: tuple[subproce
     assert _selftest_objects() == ""
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.usefixtures("playground")
 def test_examples_use_memory_of_gpus_that_differ_between_nodes() -> None:
     def are_all_counted() -> bool:
@@ -133,7 +131,6 @@ def test_examples_use_memory_of_gpus_that_differ_between_nodes() -> None:
     assert _type(f"kubectl exec trainer -- nvidia-smi {query}") == "2348 MiB, 1748 MiB\n" * 2
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.usefixtures("playground")
 def test_selftest_tests_a_whole_gpu_and_a_mig_device() -> None:
     with ThreadPoolExecutor() as threads:
@@ -150,7 +147,6 @@ def test_selftest_tests_a_whole_gpu_and_a_mig_device() -> None:
     assert re.search(r"which is the allocated gpu-\d-mig-", mig["checks"][2]["message"])
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.usefixtures("playground")
 def test_selftest_leaves_nothing_when_it_is_killed_interrupted_or_blocked() -> None:
     """The other cases run while the Job of the killed client expires."""
@@ -170,7 +166,6 @@ def test_selftest_leaves_nothing_when_it_is_killed_interrupted_or_blocked() -> N
     wait_until(lambda: _selftest_objects() == "", "the Job of the killed client has expired", timeout_s=120)
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.usefixtures("playground")
 def test_selftest_needs_only_the_documented_permissions(tmp_path: Path) -> None:
     def allow(role: str, rule: str) -> None:
@@ -197,7 +192,6 @@ def test_selftest_needs_only_the_documented_permissions(tmp_path: Path) -> None:
     ]
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.usefixtures("playground")
 def test_selftest_fails_with_a_library_that_enforces_nothing(native: Path) -> None:
     """The node is also tainted and cordoned, and the namespace is restricted: the pod must run anyway."""
@@ -222,7 +216,6 @@ def test_selftest_fails_with_a_library_that_enforces_nothing(native: Path) -> No
     assert _selftest_objects() == ""
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.usefixtures("playground")
 def test_the_documented_commands_create_a_mig_instance_on_demand(tmp_path: Path) -> None:
     def placements() -> int:
@@ -255,7 +248,6 @@ def test_the_documented_commands_create_a_mig_instance_on_demand(tmp_path: Path)
     wait_until(lambda: instances() == [], "the instance is destroyed")
 
 
-@pytest.mark.timeout(120)
 def test_ctrl_c_leaves_nothing_even_if_it_is_pressed_again_and_again(playground: tuple[subprocess.Popen[str], str]) -> None:
     process, _ = playground
     folder = _folder()

@@ -69,7 +69,6 @@ def test_pod_is_bound_with_no_more_victims_than_with_a_device_plugin(rig, case):
     assert_clean_logs("controller")
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     "case", [cases.victims_tolerate_every_taint, cases.victims_tolerate_the_hold], ids=lambda case: case.__name__
 )

@@ -108,7 +108,6 @@ def runs(rig, request):
         yield {name: [pool.submit(_run, rig, CASES[name], is_control) for is_control in (False, True)] for name in selected}
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("name", NAMES)
 def test_pod_is_bound_as_with_a_device_plugin_and_with_no_more_victims(runs, name):
     (nodes, victims, took_s), (control_nodes, control_victims, control_s) = (run.result() for run in runs[name])

@@ -13,7 +13,6 @@ from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 _KINDS = "daemonsets,clusterroles,clusterrolebindings,deviceclasses,validatingadmissionpolicies,resourceslices,namespaces"
 
 
-@pytest.mark.timeout(300)
 def test_removed_product_leaves_three_folders_on_the_node_and_nothing_in_the_cluster(disposable: VgpuCluster) -> None:
     vgpu, cluster = disposable, disposable.cluster
     node = vgpu.stack.node

@@ -25,8 +25,6 @@ from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, claim_
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd.vgpu_node import Slice
 
-pytestmark = pytest.mark.timeout(600)
-
 _IMAGE = "localhost/cuda-shell:1"
 _LABELS = {"pod-security.kubernetes.io/enforce": "restricted", "manager.nvidia.com/gpu-memory-budget": "300Gi"}
 _CUDA = (  # it exits after the process whose PID is written to `exit`

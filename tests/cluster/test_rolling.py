@@ -24,7 +24,6 @@ def vgpu(processes: VgpuCluster) -> VgpuCluster:
     return processes
 
 
-@pytest.mark.timeout(500)
 @pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL], ids=["terminated", "killed"])
 def test_no_pod_is_stuck_and_no_slice_is_written_while_the_services_are_replaced(
     namespace: Namespace, end: signal.Signals

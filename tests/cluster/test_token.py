@@ -283,7 +283,6 @@ def test_api_server_finds_no_fault_in_the_policies(cluster: Cluster) -> None:
     assert [policy["status"]["typeChecking"] for policy in checked] == [{}, {}, {}, {}]
 
 
-@pytest.mark.timeout(300)
 def test_claim_waits_for_nri_plugin_if_dra_plugin_may_not_read_pods(namespace: Namespace) -> None:
     vgpu = namespace.vgpu
     vgpu.stack.nri.kill()

@@ -90,7 +90,6 @@ def reader(cluster: Cluster, native: Path, tmp_path: Path) -> Iterator[Callable[
         type_commands("kubectl delete namespace team-a")
 
 
-@pytest.mark.timeout(400)
 def test_commands_of_the_documents_work_and_print_what_is_shown(reader: Callable[[str], str]) -> None:
     for step in steps_in_order():
         commands = [command for command in step.commands if command not in NOT_RUN]

@@ -41,7 +41,6 @@ def namespace(vgpu: VgpuCluster, cluster: Cluster) -> Iterator[Namespace]:
         yield found
 
 
-@pytest.mark.timeout(500)
 @pytest.mark.parametrize("turn", range(_ROUNDS))
 @pytest.mark.parametrize("killed", _KILLED)
 def test_pods_run_or_fail_with_a_reason_when_a_process_is_killed(

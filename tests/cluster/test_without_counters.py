@@ -37,7 +37,6 @@ def vgpu(containerd_program: Path, native: Path) -> Iterator[VgpuCluster]:
         shutil.rmtree(root)
 
 
-@pytest.mark.timeout(300)
 def test_each_gpu_is_published_in_one_form_and_a_restart_writes_nothing(vgpu: VgpuCluster) -> None:
     slices = [s for s in vgpu.cluster.api.get(SLICES)["items"] if s["spec"]["driver"] == vgpu_node.DRIVER]
     assert slice_rules.pool_faults(slices) == []

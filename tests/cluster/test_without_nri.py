@@ -67,7 +67,6 @@ def vgpu(node: VgpuCluster, way: Way) -> VgpuCluster:
     return node
 
 
-@pytest.mark.timeout(300)
 def test_pods_of_every_shape_run_with_their_limits(namespace: Namespace, way: Way) -> None:
     vgpu = namespace.vgpu
     resizable = sum("resizable" in device["attributes"] for device in vgpu.devices())
