@@ -24,7 +24,6 @@ from vgpu_testkit.cluster.vgpu.monitor import usage_with
 
 GPU2 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002"
 MIG_1G = "nvidia.com/mig-1g.10gb"
-XID = 8
 
 
 @pytest.fixture(scope="module")
@@ -107,9 +106,10 @@ def test_the_monitor_shows_a_pod_on_a_node_without_dra_plugin(devices: DeviceClu
 
 
 def test_gpu_with_an_error_gets_no_new_pods_until_it_is_healthy_again(devices: DeviceCluster) -> None:
-    devices.node.inject_event(GPU2, XID, 79)
+    devices.node.break_gpu(GPU2)
     devices.wait_allocatable(7)
 
+    devices.node.reset_gpu(GPU2)
     devices.node.heal()
 
     devices.wait_allocatable(8)

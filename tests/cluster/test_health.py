@@ -9,7 +9,6 @@ from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 
-_XID = 8
 _GPU = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002"
 _DEVICES = {"vgpu-2", "gpu-2"}
 # Three clean polls, and kubelet's own pace: it writes a pod's status every ten seconds at the latest.
@@ -52,7 +51,7 @@ def test_unhealthy_gpu_is_avoided_and_reported_until_it_recovers(namespace: Name
     user = namespace.run(_on_the_gpu(namespace))
     wait_until(lambda: _health(namespace, user) == "Healthy", "kubelet shows the device as healthy", timeout_s=_RECOVERY_S)
 
-    node.inject_event(_GPU, _XID, 79)
+    node.break_gpu(_GPU)
     wait_until(lambda: _tainted(vgpu) == _DEVICES, "the devices of the GPU are tainted")
     wanting = namespace.create(_on_the_gpu(namespace))
     other = namespace.run(pod(namespace.template(claim_spec(request("gpu", memory="1Gi", cores="10")))))
@@ -61,9 +60,10 @@ def test_unhealthy_gpu_is_avoided_and_reported_until_it_recovers(namespace: Name
     assert namespace.pod(wanting)["status"]["phase"] == "Pending"
     (result,) = namespace.claim_of(other)["status"]["allocation"]["devices"]["results"]
     assert result["device"] not in _DEVICES
-    wait_until(lambda: _health(namespace, user) == "Unhealthy", "kubelet shows the device as ill", timeout_s=_RECOVERY_S)
+    wait_until(lambda: _health(namespace, user) == "Unhealthy", "kubelet shows the device as unhealthy", timeout_s=_RECOVERY_S)
     assert namespace.pod(user)["status"]["phase"] == "Running"
 
+    node.reset_gpu(_GPU)
     node.heal()
 
     wait_until(lambda: _tainted(vgpu) == set(), "no device is tainted", timeout_s=_RECOVERY_S)
