@@ -126,6 +126,22 @@ def test_service_without_a_signal_handler_is_stopped_where_signals_are_denied(tm
         assert keeper.wait(timeout=30) == 143
 
 
+@pytest.mark.privileged
+@pytest.mark.parametrize("package", ["", _AFTER_FORK], ids=["before the fork", "after the fork"])
+def test_first_process_of_a_container_is_stopped_during_the_import(tmp_path: Path, package: str) -> None:
+    """The kernel discards a signal for PID 1 unless that process handles or blocks it."""
+    _write_package(tmp_path, package, "import time\nprint('importing', flush=True)\nwhile True:\n    time.sleep(0.01)\n")
+    command = ["unshare", "--pid", "--fork", "--kill-child", sys.executable, "-m", "vgpu_daemon.keeper", "kept"]
+    with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as container:
+        try:
+            assert _line(container) == "importing"
+            supervisor = int(Path(f"/proc/{container.pid}/task/{container.pid}/children").read_text())
+            os.kill(supervisor, signal.SIGTERM)
+            assert container.wait(timeout=30) == 143
+        finally:
+            container.kill()
+
+
 def test_supervisor_of_the_monitor_loads_neither_the_service_nor_its_libraries(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(
         "import os, sys\nos.register_at_fork(before=lambda: print(*sorted(sys.modules), flush=True))\n"

@@ -85,11 +85,14 @@ def main() -> NoReturn:
     """Runs the supervisor: `python -m vgpu_daemon.keeper PACKAGE [OPTION…]`."""
     package = sys.argv.pop(1)
     own_process.make_non_dumpable()
+    # As PID 1 of a container, this process would lose an unhandled SIGTERM. The imports can take a minute on a busy node.
+    signal.signal(signal.SIGTERM, lambda number, _frame: os._exit(128 + number))
     if not getattr(importlib.import_module(package), "IMPORT_AFTER_FORK", False):
         _load(package)
     ends = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
     os.environ[_DEPOSIT] = " ".join(str(end.fileno()) for end in ends)
     signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)  # for the service
     kills_s: deque[float] = deque(maxlen=_MOST_KILLS)
     killed_by = None
     while True:
