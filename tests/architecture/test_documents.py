@@ -36,6 +36,7 @@ _FOREIGN_MESSAGES = {
     "DRA driver manager.nvidia.com is not registered",
     "endpoint not found in cache for a registered resource",
     "failed calling webhook",
+    "failed startup probe",
     "failed to synchronize plugin with split messages",
     "FailedPrepareDynamicResources",
     "Insufficient manager.nvidia.com/memory",

@@ -90,7 +90,7 @@ spec:
             httpGet: {path: /livez, port: 9401}
             periodSeconds: 1
             timeoutSeconds: 5
-            failureThreshold: 60
+            failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 9401}
             periodSeconds: 10
@@ -146,7 +146,7 @@ spec:
             httpGet: {path: /livez, port: 9402}
             periodSeconds: 1
             timeoutSeconds: 5
-            failureThreshold: 60
+            failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 9402}
             periodSeconds: 10
@@ -186,7 +186,7 @@ spec:
             httpGet: {path: /livez, port: 9404}
             periodSeconds: 1
             timeoutSeconds: 5
-            failureThreshold: 60
+            failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 9404}
             periodSeconds: 10
@@ -221,7 +221,7 @@ spec:
             httpGet: {path: /livez, port: 9403}
             periodSeconds: 1
             timeoutSeconds: 5
-            failureThreshold: 60
+            failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 9403}
             periodSeconds: 10

@@ -124,7 +124,7 @@ startupProbe:
   httpGet: {path: /livez, port: {{ . }}}
   periodSeconds: 1
   timeoutSeconds: 5
-  failureThreshold: 60
+  failureThreshold: 300
 livenessProbe:
   httpGet: {path: /livez, port: {{ . }}}
   periodSeconds: 10

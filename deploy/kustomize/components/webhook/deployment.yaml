@@ -67,7 +67,7 @@ spec:
             httpGet: {path: /livez, port: 9406}
             periodSeconds: 1
             timeoutSeconds: 5
-            failureThreshold: 60
+            failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 9406}
             periodSeconds: 10
