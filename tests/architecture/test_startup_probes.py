@@ -2,6 +2,7 @@
 
 import pytest
 
+from vgpu_kube.quantity import parse_exactly
 from vgpu_testkit.helm import enabled, template
 
 # A restart begins the imports again, so a service that misses its startup probe once may never start.
@@ -15,11 +16,11 @@ def test_startup_probes_allow_for_the_cpu_request_of_their_pod():
         if workload["kind"] not in ("DaemonSet", "Deployment"):
             continue
         containers = workload["spec"]["template"]["spec"]["containers"]
-        millicores = sum(int(container["resources"]["requests"]["cpu"].removesuffix("m")) for container in containers)
+        cpus = sum(parse_exactly(container["resources"]["requests"]["cpu"], field="cpu") for container in containers)
         for container in containers:
             if probe := container.get("startupProbe"):
                 allowed_s = probe["periodSeconds"] * probe["failureThreshold"]
-                cpu_seconds[container["name"]] = allowed_s * millicores / 1000 / len(containers)
+                cpu_seconds[container["name"]] = allowed_s * cpus / len(containers)
 
     assert len(cpu_seconds) == 8
     assert {name: seconds for name, seconds in cpu_seconds.items() if seconds < CPU_SECONDS_PER_START} == {}
