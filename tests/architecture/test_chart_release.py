@@ -40,7 +40,6 @@ COMPONENTS = (
 REPLACED = re.compile(
     "/labels/(helm.sh/chart|app.kubernetes.io/version)$"
     "|^/(Job/vgpu-label-namespace|Pod/vgpu-test)/metadata/name$"  # it ends in a hash of the spec
-    "|/startupProbe/failureThreshold$"  # the released one is too low for a busy node; see test_startup_probes.py
 )
 # The values to start from, and those whose effect is compared.
 CASES: list[tuple[Object, Object]] = [
@@ -94,6 +93,7 @@ CASES: list[tuple[Object, Object]] = [
     (PLAIN, {"monitor": {"enabled": False}, "webhook": {"enabled": False}}),
     (PLAIN, {"devicePlugin": {"enabled": True}, "mps": {"enabled": True}}),
     *((PLAIN, {"platform": name}) for name in ("eks", "aks", "gke", "gpu-operator", "generic")),
+    (PLAIN | {"platform": "generic"}, {"sharesOnly": True}),
     (PLAIN, {"webhook": {"gpuPolicy": "spread"}}),
     (PLAIN | enabled("karpenter"), enabled("autoscaling") | {"autoscaling": {"gpuMemory": "80Gi"}}),
     (PLAIN | enabled("preemption"), {"controller": OPTIONS}),
