@@ -199,7 +199,7 @@ def test_no_page_of_the_manual_exceeds_2500_words() -> None:
 
 def test_pages_named_in_source_manifests_and_alerts_exist() -> None:
     pattern = r"(^|[^/A-Za-z_])(docs/[a-z/-]+|[A-Z]+)\.md(#[a-z0-9-]+)?"
-    found = subprocess.run(["git", "grep", "-IoE", pattern], cwd=ROOT, check=True, capture_output=True, text=True).stdout
+    found = subprocess.check_output(["git", "grep", "--untracked", "-IoE", pattern], cwd=ROOT, text=True)
     named = set(re.findall(r"^(.*?):[^A-Za-z]?(.*)$", found, re.M))
     foreign = {"PROTOCOL.md"}  # of ttrpc
 
@@ -250,6 +250,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/dev/code-map.md": {"--hardware", "--reuse-values"},
         "docs/dev/benchmarks.md": {"--patient"},
         "docs/dev/test-environments.md": {"--shell"},
+        "docs/dev/testing.md": {"--list", "--resume", "--set-up"},  # of .ci/run
         "docs/operate/usage-reports.md": {"--metric-labels-allowlist"},  # of kube-state-metrics
         "CHANGELOG.md": {"--allow-busy", "--force-conflicts", "--hardware", "--library", "--server-side", "--verbose"},
         "docs/migrate/from-vgpu-manager.md": {"--cdi-root", "--nvidia-driver-root", "--container-driver-root", "--http-endpoint"},
