@@ -1,13 +1,21 @@
-# Runs `make release` for a tag such as v0.4.0. It pushes to this repository's packages, and drafts a release with the files.
+# Runs the full CI and then `make release` for a tag such as v0.4.0. It pushes to this repository's packages, and drafts a release
+# with the files.
 name: Release
 on:
   push:
     tags: ["v*"]
 permissions:
-  contents: write
-  packages: write
+  contents: read
 jobs:
+  full-run:
+    uses: ./.github/workflows/ci.yml
+    with:
+      full: true
   release:
+    needs: full-run
+    permissions:
+      contents: write
+      packages: write
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     env:

@@ -1,4 +1,4 @@
-"""The release workflow publishes only the version that its tag names, and can verify the enforcement library."""
+"""The release workflow publishes only the tested version that its tag names, and can verify the enforcement library."""
 
 import subprocess
 from pathlib import Path
@@ -9,7 +9,13 @@ import yaml
 from vgpu_state import __version__
 
 ROOT = Path(__file__).parents[2]
-STEPS = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text())["jobs"]["release"]["steps"]
+JOBS = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text())["jobs"]
+STEPS = JOBS["release"]["steps"]
+
+
+def test_nothing_is_published_without_a_passed_full_run():
+    assert (list(JOBS), JOBS["release"]["needs"], JOBS["release"].get("if")) == (["full-run", "release"], "full-run", None)
+    assert JOBS["full-run"] == {"uses": "./.github/workflows/ci.yml", "with": {"full": True}}
 
 
 @pytest.mark.parametrize(("tag", "is_released"), [(f"v{__version__}", True), (f"v{__version__}-rc.1", False), ("v0.0.1", False)])
