@@ -17,6 +17,7 @@ from vgpu_simulator.cluster.vgpu import gpu_host
 from vgpu_simulator.cluster.vgpu.rollout import LABEL, import_images, kubectl
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.crds import custom_resources
+from vgpu_testkit.cluster.pods import assert_no_restarts
 from vgpu_testkit.cluster.second_webhook import SEEN, Behaviour, second_webhook
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.releases import NAMESPACE, Release
@@ -116,19 +117,10 @@ def test_a_share_holds_its_limit_beside_every_other_kind_of_pod(installed: Clust
     kubectl(cluster, "delete", "deployments,pods", "--all", "--grace-period=1", "--timeout=120s")
 
     wait_until(lambda: kubectl(cluster, "get", "pods,resourceclaims", "-o", "name") == "", "every claim is released")
-    _assert_no_restarts(cluster)
+    assert_no_restarts(cluster, cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}/pods")["items"])
     lines = assert_clean_logs(*(f"{NAMESPACE}/*/{service}" for service in SERVICES))
     del lines[f"{NAMESPACE}/*/monitor"]  # it logs only failures
     assert 0 not in lines.values()
-
-
-def _assert_no_restarts(cluster: Cluster) -> None:
-    """A failure shows how each restarted container ended, and kubelet's warnings, such as failed probes."""
-    pods = cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}/pods")["items"]
-    statuses = [status for pod in pods for status in pod["status"]["containerStatuses"]]
-    ended = [{status["name"]: status["lastState"]} for status in statuses if status["restartCount"]]
-    warnings = kubectl(cluster, "events", "-n", NAMESPACE, "--types=Warning")
-    assert {status["restartCount"] for status in statuses} == {0}, yaml.safe_dump(ended) + warnings
 
 
 def _webhook_logs(cluster: Cluster) -> str:

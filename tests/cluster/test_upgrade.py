@@ -19,6 +19,7 @@ from vgpu_simulator.cluster.vgpu.rollout import PODS, kubectl
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
 from vgpu_state import __version__
+from vgpu_testkit.cluster.pods import assert_no_restarts
 from vgpu_testkit.cluster.vgpu import deployment
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pod_daemons import pod_stack
@@ -124,7 +125,7 @@ def _apply(vgpu: VgpuCluster, overlay: Path, version: str) -> None:
         f"the active dra-plugin is {version}",
     )
     (services,) = vgpu.cluster.api.get(PODS)["items"]
-    assert {status["restartCount"] for status in services["status"]["containerStatuses"]} == {0}
+    assert_no_restarts(vgpu.cluster, [services])
     tags = {container["image"].rpartition(":")[2] for container in services["spec"]["containers"]}
     assert tags == {version}
 

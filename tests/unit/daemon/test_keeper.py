@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from vgpu_daemon.kernel import syscalls
+from vgpu_simulator.node.daemons import kept_by
 from vgpu_testkit.host.denied_calls import PYTHON_WITHOUT_SIGNALS
 
 _AFTER_FORK = "IMPORT_AFTER_FORK = True"
@@ -135,8 +136,7 @@ def test_first_process_of_a_container_is_stopped_during_the_import(tmp_path: Pat
     with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as container:
         try:
             assert _line(container) == "importing"
-            supervisor = int(Path(f"/proc/{container.pid}/task/{container.pid}/children").read_text())
-            os.kill(supervisor, signal.SIGTERM)
+            os.kill(kept_by(container.pid), signal.SIGTERM)  # the supervisor, which is unshare's child
             assert container.wait(timeout=30) == 143
         finally:
             container.kill()

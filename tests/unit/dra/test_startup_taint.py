@@ -112,7 +112,7 @@ async def test_failed_removal_is_retried_ever_more_slowly(node, status, has_link
 
     assert await node.taint(STARTUP, for_s=100) == [STARTUP]
     assert 4 < node.server.count("get") < 20  # each attempt reads the node
-    assert ("autoscaling.md#the-taint-stays" in node.notes[0]) is has_link
+    assert ("autoscaling.md#the-taint-stays" in node.recorded[0][2]) is has_link
 
     node.server.heal()
     assert await node.taints_after(100) == []

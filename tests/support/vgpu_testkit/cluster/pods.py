@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import uuid
+from collections.abc import Sequence
 from typing import Any
+
+import yaml
 
 from vgpu_simulator.cluster import cgroups
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.containerd import image
 
 PODS = "/api/v1/namespaces/default/pods"
@@ -27,6 +31,19 @@ def container_ids(pod: Object) -> list[str]:
     """The runtime's IDs of the pod's app containers that have been created."""
     statuses = pod["status"].get("containerStatuses", [])
     return [status["containerID"].partition("://")[2] for status in statuses if "containerID" in status]
+
+
+def assert_no_restarts(cluster: Cluster, pods: Sequence[Object]) -> None:
+    """Asserts that no container of these pods has restarted. A failure shows how each ended, and Events such as failed probes."""
+    statuses = {
+        f"{pod['metadata']['name']}/{status['name']}": status for pod in pods for status in pod["status"]["containerStatuses"]
+    }
+
+    def explain() -> str:
+        ended = {container: status["lastState"] for container, status in statuses.items() if status["restartCount"]}
+        return yaml.safe_dump(ended) + kubectl(cluster, "events", "--all-namespaces", "--types=Warning")
+
+    assert {status["restartCount"] for status in statuses.values()} == {0}, explain()
 
 
 def delete_pods(cluster: Cluster) -> None:

@@ -7,12 +7,10 @@ from vgpu_dra.events.recorder import NoRecorder
 
 
 class NodeEvents(NoRecorder):
-    """Keeps each Event as its reason, its type and its message. `notes` has only the messages."""
+    """Keeps each Event as its reason, its type and its message."""
 
     def __init__(self) -> None:
         self.recorded: list[tuple[str, str, str]] = []
-        self.notes: list[str] = []
 
     def node(self, reason: Reason, note: str, severity: Severity = Severity.WARNING) -> None:
         self.recorded.append((reason.value, severity.value, note))
-        self.notes.append(note)

@@ -162,6 +162,9 @@ def test_device_is_tainted_from_the_rejection_to_the_release(node: DraTree, kind
     assert reserved(node) == set()
 
 
+UNPREPARED = ("VgpuClaimStillInUse", "Normal", f"claim {CLAIM} is no longer in use, and was unprepared")
+
+
 @asynccontextmanager
 async def serving(node: DraTree, virtual_time):
     """Runs the reservations as a new process does. Yields the tainted devices after each change, and the Events."""
@@ -174,7 +177,7 @@ async def serving(node: DraTree, virtual_time):
     )
     async with run.background_tasks({"reservations": work}):
         await virtual_time.advance(1)
-        yield published, events.notes
+        yield published, events.recorded
         await virtual_time.advance(1)
 
 
@@ -194,7 +197,7 @@ async def test_reservation_is_published_at_once_survives_a_restart_and_its_end_i
         assert reserved(node) == set()
 
     assert first == ([{WHOLE.gpu_uuid}], [])
-    assert second == ([set()], [f"claim {CLAIM} is no longer in use, and was unprepared"])
+    assert second == ([set()], [UNPREPARED])
     assert third == ([], [])
 
 
@@ -205,7 +208,7 @@ async def test_end_is_reported_if_the_claim_was_removed_just_before_a_crash(node
     node.restart()
 
     async with serving(node, virtual_time) as (_, events):
-        assert events == [f"claim {CLAIM} is no longer in use, and was unprepared"]
+        assert events == [UNPREPARED]
 
 
 async def test_taint_of_a_share_follows_the_idle_gpus_and_the_pods_that_it_blocks(node: DraTree, virtual_time):

@@ -15,10 +15,10 @@ async def test_absence_of_two_minutes_is_told_once_for_each_episode() -> None:
     for now_s, renewed_s in ((1119, 1000), (1120, 1000), (1500, 1000), (1501, 1501), (1620, 1501), (1621, 1501), (1700, 1501)):
         now[0], renewed[0] = now_s, renewed_s
         await watch.poll()
-        counts.append(len(events.notes))
+        counts.append(len(events.recorded))
 
     assert counts == [0, 1, 1, 1, 1, 2, 2]
-    assert set(events.notes) == {
+    assert {message for _, _, message in events.recorded} == {
         "nri-plugin has had no session with the container runtime for 120 s: containers of claims that were prepared with NRI "
         "cannot start until nri-plugin reconnects; new claims are prepared without NRI; check nri-plugin's /readyz and the "
         "runtime's NRI configuration"

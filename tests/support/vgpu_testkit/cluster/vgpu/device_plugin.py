@@ -17,6 +17,7 @@ from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import LABEL, NAMESPACE, kubectl, wait_rolled_out
 from vgpu_simulator.host import cgroup_trees
+from vgpu_simulator.node.daemons import kept_by
 from vgpu_simulator.node.folders import Node
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
@@ -90,8 +91,7 @@ class DeviceCluster:
 
     def service_pid(self) -> int:
         """The process of device-plugin itself. The first one starts another when it is killed."""
-        first = self.plugin_pid()
-        return int(Path(f"/proc/{first}/task/{first}/children").read_text().split()[0])
+        return kept_by(self.plugin_pid())
 
     def _pods(self) -> list[Object]:
         query = "labelSelector=app.kubernetes.io%2Fname%3Dvgpu-device-plugin"
