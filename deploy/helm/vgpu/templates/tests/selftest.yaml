@@ -103,6 +103,7 @@ containers:
       {{- with .Values.selfTest.node }}
       - {{ quote . }}
       {{- end }}
+      - --skip-if-full
       - --namespace
       - {{ quote .Release.Namespace }}
       - --memory

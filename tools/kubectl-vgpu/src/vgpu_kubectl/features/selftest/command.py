@@ -11,8 +11,8 @@ from dataclasses import asdict, replace
 
 from vgpu_kubectl.features.selftest.attach import AttachRun
 from vgpu_kubectl.features.selftest.job import ProbeJob
-from vgpu_kubectl.features.selftest.policy import kinds
-from vgpu_kubectl.features.selftest.policy.check import Check, format_checks, with_skipped
+from vgpu_kubectl.features.selftest.policy import kinds, pod_check
+from vgpu_kubectl.features.selftest.policy.check import Check, format_checks, skipped, with_skipped
 from vgpu_kubectl.features.selftest.run import Run
 from vgpu_kubectl.features.selftest.sharing import COMPONENTS, SharingRun
 from vgpu_kubectl.features.selftest.short_form import validate_short_form
@@ -25,10 +25,11 @@ from vgpu_kubectl.transport.errors import ApiFailed
 
 
 def selftest(options: argparse.Namespace, api: Api) -> CommandResult:
-    """Runs the test, and returns a line for each check. `is_good` is False if a check has failed, or if CUDA was not tested."""
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
-            signal.signal(number, signal.default_int_handler)
+    """Runs the test, and returns a line for each check.
+
+    `is_good` is False if a check has failed, or if CUDA was not tested for another reason than `--skip-if-full`.
+    """
+    _interrupt_on_termination()
     if not getattr(options, "is_namespace_explicit", True):
         with suppress(ApiFailed):  # the run repeats the search, and reports its failure as a check
             api.namespace = find_installation(api)
@@ -37,6 +38,8 @@ def selftest(options: argparse.Namespace, api: Api) -> CommandResult:
         print_stderr(f"Testing in namespace {api.namespace}{', which takes about two minutes' if scope.has_compute else ''}...")
     run = Run(api, ProbeJob(api), node=options.node, limit_bytes=options.memory, timeout_s=options.timeout, scope=scope)
     checks = _run_and_delete(run)
+    if is_skipped := run.is_full and getattr(options, "skip_if_full", False):
+        checks[0] = _skipped_for_room(run)
     if checks[-1].result == "pass":
         checks += run.checks_after_cleanup()
     if _has_passed([check for check in checks if check.name not in ("monitor", "utilization")]):
@@ -51,7 +54,20 @@ def selftest(options: argparse.Namespace, api: Api) -> CommandResult:
         "passed": has_passed,
         "checks": [asdict(check) for check in checks],
     }
-    return CommandResult(document=document, shown=list(format_checks(checks)), is_good=has_passed)
+    is_good = _has_no_failure(checks) if is_skipped else has_passed
+    return CommandResult(document=document, shown=list(format_checks(checks)), is_good=is_good)
+
+
+def _interrupt_on_termination() -> None:
+    """Makes SIGTERM and SIGHUP raise KeyboardInterrupt, so that the Job is deleted."""
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
+            signal.signal(number, signal.default_int_handler)
+
+
+def _skipped_for_room(run: Run) -> Check:
+    device = kinds.describe(run.scope.kind, run.limit_bytes)
+    return skipped("pod", f"the GPUs are in use and have no room for {device}, so enforcement was not tested", pod_check.FULL)
 
 
 def _further_runs(run: Run) -> Iterator[Run]:
@@ -66,7 +82,7 @@ def _further_runs(run: Run) -> Iterator[Run]:
 
 
 def _further_checks(run: Run, first: Check) -> Iterator[Check]:
-    if run.scope.kind == kinds.SHARE and (first.name, first.result) == ("pod", "pass"):
+    if run.scope.kind == kinds.SHARE and (first.name, first.result) in (("pod", "pass"), ("pod", "skip")):
         yield from validate_short_form(run)
 
 
@@ -82,7 +98,11 @@ def _run_and_delete(run: Run) -> list[Check]:
 
 def _has_passed(checks: Sequence[Check]) -> bool:
     has_tested = any((check.name, check.result) == ("cuda", "pass") for check in checks)
-    return has_tested and all(check.result != "fail" for check in checks)
+    return has_tested and _has_no_failure(checks)
+
+
+def _has_no_failure(checks: Sequence[Check]) -> bool:
+    return all(check.result != "fail" for check in checks)
 
 
 def _in_order(checks: Sequence[Check], scope: kinds.Scope) -> list[Check]:

@@ -7,17 +7,19 @@ from dataclasses import replace
 from functools import partial
 
 from vgpu_kube.documents import Document
-from vgpu_kubectl.features.diagnosis.pod import diagnose
+from vgpu_kubectl.features.diagnosis.pod import diagnose, with_diagnosis_cache
 from vgpu_kubectl.features.installation.reading import on_node
 from vgpu_kubectl.features.selftest import offers
 from vgpu_kubectl.features.selftest.job import ProbeJob, poll
 from vgpu_kubectl.features.selftest.mig_node import read_mig_checks
 from vgpu_kubectl.features.selftest.monitor import REQUEST_TIMEOUT_S, MonitorPoller
-from vgpu_kubectl.features.selftest.policy import kinds, manifests, monitor_check, pod_check
+from vgpu_kubectl.features.selftest.policy import kinds, manifests, monitor_check, pod_check, room
 from vgpu_kubectl.features.selftest.policy.check import Check, failed, passed, skipped
 from vgpu_kubectl.features.selftest.policy.verdicts import claim_status, instance, utilization
 from vgpu_kubectl.features.selftest.policy.verdicts.device import validate_device
 from vgpu_kubectl.features.selftest.policy.verdicts.share import validate_share
+from vgpu_kubectl.features.why.placement import Placement
+from vgpu_kubectl.features.why.reading import find_snapshot
 from vgpu_kubectl.model.cluster import read_cluster
 from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.installed.workloads import LABEL
@@ -35,6 +37,7 @@ class Run:
     """One run of the self-test with one Job.
 
     `node` is the node under test, and None until the scheduler has chosen one. If `scope` has no kind, the run sets it.
+    `is_full` becomes True if the pod did not start only because other pods hold the GPUs.
 
     `timeout_s` applies to the pod's start, again to the probe, and half of it to the monitor.
     """
@@ -48,6 +51,7 @@ class Run:
         self.job = job
         self.limit_bytes = limit_bytes
         self.timeout_s = timeout_s
+        self.is_full = False
         self._monitor = MonitorPoller(api, timeout_s=timeout_s / 2)
         self._instance_gpu: int | None = None  # the number of the GPU on which the monitor has seen the pod's dynamic instance
 
@@ -189,8 +193,12 @@ class Run:
             return failed("pod", "; ".join(["the Job has no pod", *self.job.read_warnings()]), remedy)
         if self.scope.is_share and (unavailable := pod_check.validate_shares(self.read_slices())):
             return unavailable
-        reasons = diagnose(self.api, pod["metadata"]["name"]).reasons
-        return failed("pod", f"did not start: {'; '.join(reasons)}", remedy)
+        api, name = with_diagnosis_cache(self.api), pod["metadata"]["name"]
+        reasons = diagnose(api, name).reasons
+        if not pod["spec"].get("nodeName"):
+            claims = [] if self.scope.is_resource else [api.get_mine("resourceclaims", self.job.name)]
+            self.is_full = room.is_full(Placement(api.get_mine("pods", name), claims, find_snapshot(api)))
+        return failed("pod", f"did not start: {'; '.join(reasons)}", pod_check.FULL if self.is_full else remedy)
 
     def read_slices(self) -> Iterator[Document]:
         return self.api.list_everywhere("resourceslices", **on_node(self.node or ""))

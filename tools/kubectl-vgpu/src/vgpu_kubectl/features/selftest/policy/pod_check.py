@@ -18,6 +18,7 @@ from vgpu_state.files.selftest_log import PROBE_MODULE
 DOCTOR = "run `kubectl vgpu doctor`, and see docs/operate/troubleshooting.md"
 SLOW = f"retry with a longer --timeout, or {DOCTOR}"
 REJECTED = "choose a --namespace or --memory that is allowed, or change the quota or admission policy"
+FULL = "to test enforcement, stop a GPU pod first; a share can be as small as --memory 1Gi (Helm: selfTest.memory=1Gi)"
 
 
 def has_started(pod: Document) -> bool:
@@ -32,7 +33,7 @@ def has_terminated(pod: Document) -> bool:
 def remedy_if_blocked(pod: Document) -> str:
     """Returns the remedy for an obstacle that Kubernetes reports, or "" if the pod may only be slow."""
     if any(condition.get("reason") == "Unschedulable" for condition in fields.sequence(pod, "status", "conditions")):
-        return "name a node with room (`kubectl vgpu top`), or lower --memory for a share; `kubectl vgpu doctor` lists faults"
+        return "`kubectl vgpu doctor` lists faults; if the share is too large, lower --memory (Helm: selfTest.memory=1Gi)"
     reason = _state(pod).get("waiting", {}).get("reason", "")
     if "Image" in reason:
         return "check that the node can pull the dra-plugin image, and that its pull secrets exist in the pod's namespace"

@@ -1,0 +1,162 @@
+"""`kubectl vgpu selftest` when its pod is unschedulable."""
+
+from __future__ import annotations
+
+import json
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from functools import partial
+from socketserver import ThreadingUnixStreamServer
+
+import pytest
+
+from vgpu_kubectl.commands.parser import cluster_parser
+from vgpu_kubectl.features.selftest import run
+from vgpu_kubectl.features.selftest.command import selftest
+from vgpu_kubectl.transport.api import Api
+from vgpu_testkit.kubectl.api_server import ApiHandler, ApiServer
+from vgpu_testkit.kubectl.documents import CLASSES, claim, classic_pod, our_pod, share_device, slice_of
+from vgpu_testkit.messages import Mentions
+
+NO_DEVICE = "0/1 nodes are available: 1 cannot allocate all claims."
+UNHEALTHY = {"key": "manager.nvidia.com/unhealthy", "effect": "NoSchedule"}
+
+
+class Site:
+    """One GPU of 12 GiB, of which a share has 11. The user has the permissions of `helm test`, and no pod is ever scheduled."""
+
+    def __init__(self, socket):
+        plugin = our_pod("dra-plugin", node="node-a", port=9400)
+        plugin["metadata"] |= {"namespace": "default", "creationTimestamp": "2026-01-01T00:00:00Z"}
+        plugin["spec"]["containers"][0]["image"] = "vgpu-dra-plugin"
+        self.socket, self.rejection, self.dry_run = socket, NO_DEVICE, (201, "")
+        self.node = {"metadata": {"name": "node-a"}, "spec": {}, "status": {"allocatable": {"cpu": "8", "memory": "32Gi"}}}
+        self.objects = {
+            "resourceslices": [slice_of("node-a", share_device(0, gib=12))],
+            "resourceclaims": [claim("held", "player", device="vgpu-0", gib=11, cores=30)],
+            "deviceclasses": list(CLASSES),
+            "nodes": [self.node],
+            "pods": [plugin],
+            "events": [],
+            "jobs": [],
+        }
+
+    def selftest(self, *arguments):
+        options = cluster_parser().parse_args(["selftest", "--namespace=default", *arguments])
+        handler = partial(_Writes, self, api=ApiServer({"objects": self.objects, "hidden": ["pods"]}))
+        with ThreadingUnixStreamServer(self.socket, handler) as server, ThreadPoolExecutor(8) as threads:
+            threads.submit(server.serve_forever, 0.002)
+            try:
+                with closing(Api(self.socket, threads, lambda: "default")) as api:
+                    return selftest(options, api)
+            finally:
+                server.shutdown()
+
+    def create(self, resource, document):
+        document["metadata"] |= {"namespace": "default", "uid": "probe"}
+        self.objects[resource].append(document)
+        if resource == "jobs":
+            condition = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": self.rejection}
+            metadata = document["metadata"] | {"labels": {"batch.kubernetes.io/job-name": document["metadata"]["name"]}}
+            status = {"phase": "Pending", "conditions": [condition]}
+            self.objects["pods"].append({"metadata": metadata, "spec": document["spec"]["template"]["spec"], "status": status})
+
+
+class _Writes(ApiHandler):
+    def __init__(self, site, *arguments, api):
+        self.site = site
+        super().__init__(*arguments, api=api)
+
+    def do_POST(self):  # noqa: N802
+        document = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        if "dryRun" in self.path:
+            code, message = self.site.dry_run
+            self._answer(code, {"kind": "Status", "code": code, "message": message})
+        else:
+            self.site.create(self.path.rpartition("/")[2], document)
+            self._answer(201, document)
+
+    def do_DELETE(self):  # noqa: N802
+        self.rfile.read(int(self.headers["Content-Length"]))
+        for documents in self.site.objects.values():
+            documents[:] = [document for document in documents if document["metadata"].get("uid") != "probe"]
+        self._answer(200, {})
+
+    def _answer(self, code, document):
+        body = json.dumps(document).encode()
+        self.send_response(code)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+
+@pytest.fixture
+def site(short_dir, monkeypatch):
+    monkeypatch.setattr(run, "_BLOCKED_S", -1)
+    monkeypatch.setattr(signal, "signal", lambda number, handler: None)
+    monkeypatch.setenv("KUBECTL_VGPU_NAMESPACE", "default")
+    return Site(f"{short_dir}/api")
+
+
+def test_full_gpu_is_skipped_with_the_flag(site):
+    result = site.selftest("--skip-if-full")
+
+    assert (result.is_good, result.document["passed"]) == (True, False)
+    assert [line for line in result.shown if "not run" not in line] == [
+        "SKIP  pod             the GPUs are in use and have no room for a 2048 MiB share, so enforcement was not tested",
+        "PASS  short-form      a pod with manager.nvidia.com/memory is admitted in namespace default",
+        "PASS  cleanup         the Job, its pod and its claim are deleted",
+        "→ to test enforcement, stop a GPU pod first; a share can be as small as --memory 1Gi (Helm: selfTest.memory=1Gi)",
+    ]
+
+
+def test_full_gpu_fails_without_the_flag(site):
+    result = site.selftest()
+
+    assert not result.is_good
+    assert result.shown[0] == Mentions("FAIL  pod", "did not start", "2.0 GiB")
+    assert result.shown[-1] == Mentions("stop a GPU pod")
+
+
+def test_unreachable_webhook_fails_on_a_full_gpu(site):
+    site.dry_run = (500, 'failed calling webhook "short-form.manager.nvidia.com": context deadline exceeded')
+
+    result = site.selftest("--skip-if-full")
+
+    assert not result.is_good
+    assert [line.split()[1] for line in result.shown if line.startswith("FAIL")] == ["short-form"]
+
+
+@pytest.mark.parametrize("fault", ["tainted", "unpublished", "too small", "cordoned", "no CPU", "has room"])
+def test_pod_that_waits_for_another_reason_fails_with_the_flag(site, fault):
+    if fault == "tainted":
+        site.objects["resourceslices"] = [slice_of("node-a", share_device(0, gib=12, taints=(UNHEALTHY,)))]
+    elif fault == "unpublished":
+        site.objects["resourceslices"] = []
+    elif fault == "cordoned":
+        site.node["spec"] = {"unschedulable": True}
+    elif fault == "no CPU":
+        site.node["status"]["allocatable"]["cpu"] = "50m"
+    elif fault == "has room":
+        site.objects["resourceclaims"] = []
+
+    result = site.selftest("--skip-if-full", "--memory=16Gi" if fault == "too small" else "--memory=2Gi")
+
+    assert not result.is_good
+    assert result.shown[0] == Mentions("FAIL  pod", "unschedulable" if fault == "tainted" else "did not start")
+    assert Mentions("stop a GPU pod") not in result.shown
+
+
+@pytest.mark.parametrize(("healthy", "is_good"), [("1", True), ("0", False)])
+def test_resource_of_a_device_plugin_is_full_only_if_it_has_healthy_gpus(site, healthy, is_good):
+    holder = classic_pod("player", 1, node="node-a")
+    holder["metadata"]["namespace"] = "media"
+    site.objects["pods"].append(holder)
+    site.node["status"]["allocatable"]["nvidia.com/gpu"] = healthy
+    site.rejection = "0/1 nodes are available: 1 Insufficient nvidia.com/gpu."
+
+    result = site.selftest("--skip-if-full", "--kind=nvidia.com/gpu")
+
+    assert result.is_good == is_good
+    assert result.shown[0] == (Mentions("SKIP", "no room for one nvidia.com/gpu") if is_good else Mentions("FAIL", "not start"))
