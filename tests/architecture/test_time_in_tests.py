@@ -64,7 +64,7 @@ def test_no_test_sleeps_for_a_fixed_time_or_asserts_on_a_real_clock() -> None:
         for line, what in violations(path.read_text())
     ]
 
-    assert not found, "\n".join(found)
+    assert not found, "\n".join([*found, "Wait for a condition, or use virtual_time. See docs/dev/testing.md#time"])
 
 
 @pytest.mark.parametrize(

@@ -20,14 +20,15 @@ MAX_MODULES = 16
 VAGUE = {"utils.py", "util.py", "helpers.py", "helper.py", "common.py", "misc.py", "base.py"}
 
 
-def tracked(*patterns: str) -> list[Path]:
-    shown = subprocess.run(["git", "ls-files", "--", *patterns], cwd=ROOT, check=True, capture_output=True, text=True).stdout
-    return [ROOT / line for line in shown.splitlines() if (ROOT / line).exists()]
+def files(*patterns: str, root: Path = ROOT) -> list[Path]:
+    """Returns the files that `git add --all` would commit, so that no verdict depends on the index."""
+    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", *patterns]
+    return [root / name for name in subprocess.check_output(command, cwd=root, text=True).split("\0") if (root / name).is_file()]
 
 
 @cache
 def hand_written() -> tuple[Path, ...]:
-    return tuple(p for p in tracked("*.py") if "_gen" not in p.parts)
+    return tuple(p for p in files("*.py") if "_gen" not in p.parts)
 
 
 @cache
@@ -35,16 +36,24 @@ def class_names(path: Path) -> tuple[str, ...]:
     return tuple(node.name for node in ast.parse(path.read_text()).body if isinstance(node, ast.ClassDef))
 
 
+def test_rules_apply_to_untracked_files_but_not_to_ignored_ones(tmp_path: Path) -> None:
+    for name in ("new.py", "ignored.py", ".gitignore"):
+        (tmp_path / name).write_text("ignored.py\n")
+    subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)
+
+    assert files("*.py", root=tmp_path) == [tmp_path / "new.py"]
+
+
 def test_modules_of_the_services_have_at_most_400_lines() -> None:
     sources = [p for p in hand_written() if "src" in p.parts or "support" in p.parts or "playground" in p.parts]
 
     long = {str(p.relative_to(ROOT)): n for p in sources if (n := len(p.read_text().splitlines())) > MAX_LINES}
 
-    assert long == {}
+    assert long == {}, "split each module by subject; see Modules in STYLE.md"
 
 
 def test_no_module_has_a_name_that_says_nothing() -> None:
-    assert [p for p in hand_written() if p.name in VAGUE] == []
+    assert [p for p in hand_written() if p.name in VAGUE] == [], "name each module after what it contains"
 
 
 def test_no_folder_has_more_than_16_modules() -> None:
@@ -52,7 +61,7 @@ def test_no_folder_has_more_than_16_modules() -> None:
     modules = [p for p in hand_written() if {"src", "support"} & set(p.relative_to(ROOT).parts) and p.name != "__init__.py"]
     crowded = {str(folder.relative_to(ROOT)): n for folder, n in Counter(p.parent for p in modules).items() if n > MAX_MODULES}
 
-    assert crowded == {}
+    assert crowded == {}, "group related modules in a subfolder, and add released ones to MOVES; see docs/dev/compatibility.md"
 
 
 @pytest.mark.parametrize("service", ["vgpu_dra", "vgpu_nri", "vgpu_registry"])
@@ -65,20 +74,21 @@ def test_a_service_sees_no_two_classes_of_one_name(service: str) -> None:
             for name in class_names(path):
                 homes[name].append(str(path.relative_to(ROOT)))
 
-    assert {name: where for name, where in homes.items() if len(where) > 1} == {}
+    assert {name: where for name, where in homes.items() if len(where) > 1} == {}, "rename the newer class"
 
 
 def test_every_module_says_what_it_is() -> None:
     silent = [str(p.relative_to(ROOT)) for p in hand_written() if p.stat().st_size and not p.read_text().startswith('"""')]
 
-    assert silent == []
+    assert silent == [], "start each module with a docstring that says what it owns"
 
 
 def test_no_lock_file_carries_an_address() -> None:
-    locks = {str(path.relative_to(ROOT)): path.read_text() for path in tracked("*requirements.lock")}
+    locks = {str(path.relative_to(ROOT)): path.read_text() for path in files("*requirements.lock")}
 
-    assert len(locks) == 8
-    assert {name for name, lock in locks.items() if "://" in lock or "--hash=sha256:" not in lock} == set()
+    assert len(locks) == 8, "if you added or removed a lock file, update this count and `make lock`"
+    invalid = {name for name, lock in locks.items() if "://" in lock or "--hash=sha256:" not in lock}
+    assert invalid == set(), "regenerate these with `make lock`"
 
 
 def test_import_contracts_hold() -> None:
@@ -122,7 +132,7 @@ def test_no_module_or_package_is_private() -> None:
     parts = {part for path in hand_written() for part in path.relative_to(ROOT).parts}
 
     assert "vgpu_dra" in parts
-    assert {part for part in parts if part.startswith("_")} == {"__init__.py", "__main__.py"}
+    assert {part for part in parts if part.startswith("_")} == {"__init__.py", "__main__.py"}, "remove the underscore"
 
 
 def test_no_source_module_imports_a_private_name() -> None:
@@ -137,4 +147,5 @@ def test_no_source_module_imports_a_private_name() -> None:
     ]
 
     assert ("services/dra-plugin/src/vgpu_dra/__main__.py", "main") in imports
-    assert [(path, name) for path, name in imports if name.startswith("_") and not name.startswith("__")] == []
+    private = [(path, name) for path, name in imports if name.startswith("_") and not name.startswith("__")]
+    assert private == [], "make each name public, or move the code that uses it into its module"

@@ -67,7 +67,7 @@ def test_the_product_uses_standard_terms() -> None:
     violations = [f"{path}:{line}: {text}" for path, source in sources.items() for line, text in findings(source, former)]
 
     assert Path("services/dra-plugin/src/vgpu_dra/app.py") in sources
-    assert violations == []
+    assert violations == [], "use the terms and names of STYLE.md"
 
 
 def test_the_tests_use_standard_terms() -> None:
@@ -83,7 +83,7 @@ def test_the_tests_use_standard_terms() -> None:
     ]
 
     assert Path("tests/support/vgpu_testkit/messages.py") in sources
-    assert violations == []
+    assert violations == [], "use the terms and names of STYLE.md"
 
 
 def test_rejected_word_is_found_in_the_name_of_a_test_only() -> None:

@@ -1,7 +1,5 @@
 """A node whose GPUs have at most eight memory slices publishes the ResourceSlices that the last release does.
 
-The only addition is the capacity `spread` of share devices, of which a claim consumes nothing by default.
-
 The release's own code computes its side, from the same inventories, options and pool configurations.
 """
 
@@ -9,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 from dataclasses import asdict, replace
@@ -19,6 +18,9 @@ from typing import Any
 from vgpu_testkit.compatibility import commits, release
 from vgpu_testkit.dra.values import h100
 from vgpu_testkit.dynamic_mig import dynamic_gpu, plain_gpu, static_gpus, with_instance
+
+# Patterns for the paths of fields that are new since the last release, such as "/attributes/newName/". Empty it after a release.
+ADDED: tuple[str, ...] = ()
 
 # Runs under both versions. Each ignores the fields of the inventory that it does not know.
 _PUBLISH = """
@@ -93,12 +95,32 @@ def test_a_node_publishes_the_slices_of_the_last_release(tmp_path: Path) -> None
     assert (released["source"].startswith(str(tmp_path)), today["source"].startswith(str(tmp_path))) == (True, False)
     assert [len(spec.get("devices", ())) for spec in released["slices"][0]] == [0, 2, 2, 2, 0, 1]
     for case, before, now in zip(_CASES, released["slices"], today["slices"], strict=True):
-        assert now == _with_spread(before), case
+        assert _differences(before, now) == {}, f"restore each field, or list an intended addition in ADDED. The case: {case}"
 
 
-def _with_spread(slices: Any) -> Any:
-    spread = {"value": "15", "requestPolicy": {"default": "0", "validValues": ["0", "1", "2", "4", "8"]}}
-    for device in (device for published in slices for device in published.get("devices", ())):
-        if device["name"].startswith("vgpu-"):
-            device["capacity"]["spread"] = spread
-    return slices
+def test_only_listed_additions_are_no_difference() -> None:
+    before = [{"devices": [{"name": "gpu-0", "kept": 1, "changed": 1, "gone": 1}]}]
+    now = [{"devices": [{"name": "gpu-0", "kept": 1, "changed": 2, "listed": {"int": 1}, "unlisted": []}]}]
+
+    assert _differences(before, now, added=("/listed/", "/changed")) == {
+        "/0/devices/0/changed": (1, 2),
+        "/0/devices/0/gone": (1, "absent"),
+        "/0/devices/0/unlisted": ("absent", []),
+    }
+
+
+def _differences(before: Any, now: Any, added: tuple[str, ...] = ADDED) -> dict[str, tuple[Any, Any]]:
+    """Returns the released and today's value of each field that differs, by its path."""
+    if before == now:
+        return {}
+    old, new = _fields(before), _fields(now)
+    paths = old.keys() | {path for path in new if not any(re.search(pattern, path) for pattern in added)}
+    pairs = {path: (old.get(path, "absent"), new.get(path, "absent")) for path in sorted(paths)}
+    return {path: pair for path, pair in pairs.items() if pair[0] != pair[1]}
+
+
+def _fields(node: Any, path: str = "") -> dict[str, Any]:
+    if not node or not isinstance(node, dict | list):
+        return {path: node}
+    children = node.items() if isinstance(node, dict) else enumerate(node)
+    return {leaf: value for key, child in children for leaf, value in _fields(child, f"{path}/{key}").items()}
