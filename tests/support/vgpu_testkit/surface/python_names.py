@@ -168,6 +168,7 @@ def _check_calls(released: Signature, today: Signature) -> None:
 
 
 if __name__ == "__main__":
-    for path in sys.argv[1:]:
-        for message in differences(line for line in Path(path).read_text().splitlines() if not line.startswith("#")):
-            print(message)
+    # Most lines are the same in several releases.
+    distinct = dict.fromkeys(line for path in sys.argv[1:] for line in Path(path).read_text().splitlines())
+    for message in differences(line for line in distinct if not line.startswith("#")):
+        print(message)
