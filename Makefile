@@ -13,7 +13,7 @@ SYFT := build/syft
 REQUIRE := @sh tests/check_requirements.sh
 
 .DEFAULT_GOAL := help
-.PHONY: help has-compiler has-git venv native demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release pin-library check-library image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
+.PHONY: help check has-compiler has-git venv native demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release pin-library check-library image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
 
 ##@ Try it
 
@@ -35,12 +35,16 @@ demo: has-compiler  ## pods share the GPUs of a simulated node (VERBOSE=1 prints
 	@$(MAKE) --silent --no-print-directory --jobs=2 $(DEMO_VENV)/.ready demo-native
 	@$(DEMO_VENV)/bin/python -m vgpu_demo --native build/native --report demo.json $(if $(VERBOSE),--verbose)
 
-LOCAL_TESTS = $(BIN)/python -m pytest -n 3 --dist worksteal -m "not render and not published and not privileged"
+# One process for each core. At least three, because some tests wait, and at most eight, because each collects all tests.
+WORKERS ?= $(shell nproc | awk '{ print ($$1 < 3 ? 3 : $$1 > 8 ? 8 : $$1) }')
+LOCAL_TESTS = $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not render and not published and not privileged"
+# Only the command line sets it: a variable in the environment must not leave tests out.
+TESTS :=
 FAULT_TESTS := tests/system/faults tests/statemachine
 SIMULATOR_TESTS := $(addprefix tests/unit/,native kubelet runtime simulator demo placement)
-test: has-compiler has-git $(READY) native  ## the tests that need no root, user namespaces or containerd, except those of test-faults and test-simulator
-	$(LOCAL_TESTS) $(addprefix --ignore ,$(FAULT_TESTS) $(SIMULATOR_TESTS)) \
-	  $(addprefix --ignore tests/,autoscalers browser cluster containerd images kueue nvidia prometheus schedulers vm)
+OTHER_SUITES := $(addprefix tests/,autoscalers browser cluster containerd images kueue nvidia prometheus schedulers vm)
+test: has-compiler has-git $(READY) native  ## the tests that need no root, user namespaces or containerd, except those of test-faults and test-simulator (TESTS selects paths; WORKERS=4)
+	$(LOCAL_TESTS) $(or $(TESTS),$(addprefix --ignore ,$(FAULT_TESTS) $(SIMULATOR_TESTS) $(OTHER_SUITES)))
 
 playground: packages cluster $(READY) native containerd image-archives  ## a real Kubernetes with simulated GPUs, until Ctrl-C (root, Debian 12, Go; NODES=3 for more nodes)
 	PYTHONPATH=playground $(BIN)/python -m vgpu_playground $(NODES)
@@ -58,6 +62,10 @@ plugin: $(READY)  ## kubectl vgpu as one file for your PATH, build/kubectl-vgpu 
 	$(BIN)/python -m zipapp build/plugin --compress --python '/usr/bin/env python3' --output build/kubectl-vgpu
 
 ##@ Develop
+
+BASE ?= $(shell git rev-parse --verify --quiet --abbrev-ref origin/main || echo main)
+check: has-git $(READY)  ## lint, types, generated files and the nearest tests of what differs from main (BASE names another commit)
+	@$(BIN)/python .ci/check.py $(BASE)
 
 help:  ## what each target does
 	@sed -n -e 's/^##@ /\n/p' -e 's/^\([a-z-]*\):.*## /  \1\t/p' $(MAKEFILE_LIST) | expand -t 26
@@ -90,7 +98,7 @@ lint: $(READY)  ## ruff, formatting, import contracts
 	$(BIN)/lint-imports
 
 type: $(READY)  ## mypy --strict
-	$(BIN)/mypy $(PACKAGES:%=%/src) playground benchmarks docs/generate.py deploy/compile_stdlib.py deploy/helm/generate.py
+	$(BIN)/mypy $(PACKAGES:%=%/src) playground benchmarks .ci/check.py docs/generate.py deploy/compile_stdlib.py deploy/helm/generate.py
 
 docs: $(READY)  ## regenerates docs/reference/flags.md
 	page=$$($(BIN)/python docs/generate.py) && printf '%s\n' "$$page" > docs/reference/flags.md
