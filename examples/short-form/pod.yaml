@@ -1,4 +1,4 @@
-# A pod with 8 GiB of a GPU. The webhook converts the limit to a claim. Try `kubectl exec first -- nvidia-smi`.
+# A pod with 4 GiB of a GPU. The webhook converts the limit to a claim. Try `kubectl exec first -- nvidia-smi`.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -12,4 +12,4 @@ spec:
       command: [sleep, infinity]
       resources:
         limits:
-          manager.nvidia.com/memory: 8Gi
+          manager.nvidia.com/memory: 4Gi

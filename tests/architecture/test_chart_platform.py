@@ -126,7 +126,7 @@ def test_an_old_kubernetes_fails_only_a_first_installation_of_the_dra_driver() -
 
 
 def test_the_setup_page_installs_as_the_readme_does() -> None:
-    assert manual.steps_of("docs/operate/setup.md")[1].commands == manual.steps_of("README.md")[-1].commands
+    assert manual.step_with("docs/operate/setup.md", "helm install") == manual.step_with("README.md", "helm install")
 
 
 def _kustomization(folder: Path) -> Object:

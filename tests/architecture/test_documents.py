@@ -20,8 +20,10 @@ from vgpu_device.settings.command_line import describe_flags
 from vgpu_dra.events.documents import Reason
 from vgpu_dra.feature_gates import FeatureGates
 from vgpu_gpus.health import taints
+from vgpu_gpus.process_view import DRIVER_ADVICE
 from vgpu_kube.scheduling import holds
 from vgpu_kubectl.commands.completion import known_options
+from vgpu_kubectl.model.installed.workloads import OPEN_PORTS
 from vgpu_monitor.metrics import make_registry
 from vgpu_state.usage import NodeUsage
 from vgpu_testkit import examples, manual
@@ -46,6 +48,9 @@ _FOREIGN_MESSAGES = {
     "Unknown Error",
     "unresolvable CDI devices",
 }
+
+_OLDEST_UPGRADE = "docs/operate/upgrade-from-0.1.0.md"
+_SHIPPED = ("deploy", "examples", "recipes", "services", "shared", "simulator", "tools")
 
 _kubectl_options = cache(known_options)
 
@@ -118,7 +123,7 @@ def test_metric_reference_has_every_metric_with_its_type_and_labels() -> None:
     assert len(rows) > 25
     assert {
         name.strip("`"): (kind, short.get(labels.partition(",")[0], set()) | _quoted(labels)) for name, kind, labels, _ in rows
-    } == _metrics()
+    } == _metrics(), "give each metric a row in docs/reference/metrics.md"
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
@@ -132,7 +137,7 @@ def test_no_document_names_a_metric_that_is_not_there(name: str) -> None:
 def test_event_reference_has_every_reason() -> None:
     assert _keys("docs/reference/events.md") == {str(reason) for reason in Reason} | {
         *(holds.REASON_PREEMPTED, holds.REASON_PREEMPTING, holds.REASON_NOT_PREEMPTING, "VgpuNoNodeRequested")
-    }
+    }, "give each reason a row in docs/reference/events.md"
 
 
 def test_component_reference_has_every_component_and_overlay() -> None:
@@ -181,12 +186,12 @@ def test_troubleshooting_and_runbooks_quote_messages_as_the_code_has_them() -> N
     quoted = _keys("docs/operate/troubleshooting.md") | set(re.findall(r'log for "(.*?)"', DOCUMENTS["docs/operate/alerts.md"]))
 
     assert quoted > _FOREIGN_MESSAGES
-    assert {message for message in quoted - _FOREIGN_MESSAGES if message not in known} == set()
+    assert {message for message in quoted - _FOREIGN_MESSAGES if message not in known} == set(), "quote the code's words"
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
 def test_every_link_and_anchor_resolves(name: str) -> None:
-    assert {link for link in _links(name) if not _resolves(link)} == set()
+    assert {link for link in _links(name) if not _resolves(link)} == set(), "correct the link, or keep the heading"
 
 
 def test_no_page_of_the_manual_exceeds_2500_words() -> None:
@@ -194,7 +199,7 @@ def test_no_page_of_the_manual_exceeds_2500_words() -> None:
     words = {page: len(text.split()) for page, text in DOCUMENTS.items() if page.startswith("docs/")}
 
     assert len(words) > 50
-    assert {page: count for page, count in words.items() if count > 2500} == {}
+    assert {page: count for page, count in words.items() if count > 2500} == {}, "split the page by topic"
 
 
 def test_pages_named_in_source_manifests_and_alerts_exist() -> None:
@@ -207,11 +212,32 @@ def test_pages_named_in_source_manifests_and_alerts_exist() -> None:
     assert {(file, page) for file, page in named if page not in foreign and not _resolves(page)} == set()
 
 
+@pytest.mark.parametrize("commit", re.findall(r"(?m)^\d\S+ (\w+)$", (ROOT / "tests/compatibility/releases.txt").read_text()))
+def test_pages_and_anchors_that_a_release_names_still_exist(commit: str) -> None:
+    """An installed release keeps printing them. The upgrade page of 0.1.0 says where the pages of its early builds are."""
+    search = ["git", "grep", "-hIoE", r"docs/[a-z0-9/.-]+\.md(#[a-z0-9-]+)?", commit, "--", *_SHIPPED]
+    found = subprocess.run(search, cwd=ROOT, check=False, capture_output=True, text=True)
+    moved = {f"docs/{page}" for page in _keys(_OLDEST_UPGRADE)}
+
+    assert (found.stderr, found.stdout != "") == ("", commit != "c4574b2")  # the first build names no page
+    assert {target for target in found.stdout.split() if not _resolves(target)} <= moved, "keep the heading, with a link"
+
+
+def test_the_requirements_have_the_drivers_and_ports_that_the_messages_advise() -> None:
+    drivers, ports = re.search(r"[\d., ]{20,}\d", DRIVER_ADVICE), re.search(r"\d+-\d+", OPEN_PORTS)
+    page = " ".join(DOCUMENTS["docs/operate/requirements.md"].split())
+
+    assert drivers[0] in page
+    assert f"| {ports[0]} |" in page
+    assert " or".join(drivers[0].rsplit(",", 1)) in " ".join(DOCUMENTS["README.md"].split())
+
+
 def test_readme_links_the_index_which_lists_every_page_for_users() -> None:
     for_users = {page for page in DOCUMENTS if page.startswith("docs/") and not page.startswith("docs/dev/")}
+    listed = _links("docs/README.md") | (_links("docs/operate/upgrade.md") & {_OLDEST_UPGRADE})
 
     assert "docs/README.md" in _links("README.md")
-    assert for_users - _links("docs/README.md") == {"docs/README.md"}
+    assert for_users - listed == {"docs/README.md"}, "give the page a line in docs/README.md"
 
 
 def test_every_page_is_within_two_clicks_of_the_index() -> None:
@@ -219,14 +245,14 @@ def test_every_page_is_within_two_clicks_of_the_index() -> None:
     for _ in range(2):
         reached |= {link.partition("#")[0] for page in reached & DOCUMENTS.keys() for link in _links(page)}
 
-    assert DOCUMENTS.keys() - reached - {"README.md"} == set()
+    assert DOCUMENTS.keys() - reached - {"README.md"} == set(), "link the page from docs/README.md or from a page that it lists"
 
 
 def test_every_documented_command_runs_on_the_cluster_or_has_a_reason_not_to() -> None:
     documented = {command for page in DOCUMENTS for step in manual.steps_of(page) for command in step.commands}
     run = {command for step in manual.steps_in_order() for command in step.commands}
 
-    assert documented == run | manual.NOT_RUN.keys()
+    assert documented == run | manual.NOT_RUN.keys(), "NOT_RUN in vgpu_testkit/manual.py must say which test runs the command"
 
 
 def test_every_block_of_commands_stops_at_its_first_failure() -> None:
@@ -260,11 +286,11 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         },
         "docs/operate/backup.md": {"--exclude-namespaces", "--exclude-resources", "--force-conflicts"},
         "docs/operate/distributions.md": {"--root-dir", "--data-dir", "--kubelet-root-dir"},
-        "docs/operate/helm.md": {"--kube-version", "--set", "--skip-tests", "--wait"},
+        "docs/operate/components.md": {"--reset-then-reuse-values", "--set", "--values"},
+        "docs/operate/helm.md": {"--kube-version", "--reset-then-reuse-values", "--set", "--skip-tests", "--values", "--wait"},
         "docs/operate/large-clusters.md": {"--ignore-not-found", "--show-managed-fields", "--subresource"},  # of kubectl
         "docs/operate/node-pools.md": {"--wait"},
         "docs/operate/upgrade.md": {"--set", "--wait"},
-        "README.md": {"--hardware", "--format", "--query-gpu"},  # of vgpu-demo and nvidia-smi
         "docs/operate/hardware-check.md": {"--allow-busy", "--hardware", "--library", "--platform", "--report", "--wildcards"},
         "docs/quickstart.md": {"--no-deps", "--report"},  # of pip and vgpu-demo
         "docs/use/doctor.md": {"--reset-then-reuse-values", "--set"},
@@ -287,7 +313,9 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
 
     # What a reader types is tried by tests/cluster/test_typed_commands.py.
     prose = re.sub(r"```sh\n.*?```", "", DOCUMENTS[name], flags=re.S)
-    assert set(re.findall(r"(?<![\w-])--[a-z][a-z-]+", prose)) - foreign - known == set()
+    assert set(re.findall(r"(?<![\w-])--[a-z][a-z-]+", prose)) - foreign - known == set(), (
+        "add another program's flag to `foreign`"
+    )
 
 
 def test_every_home_of_a_rule_is_a_module() -> None:

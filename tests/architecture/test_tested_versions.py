@@ -27,7 +27,7 @@ def test_minimum_kubernetes_release_is_the_oldest_tested_one_and_stays_pinned() 
     oldest = {min(_tested("Kubernetes"), key=lambda version: [int(number) for number in re.findall(r"\d+", version)])}
 
     assert _found(r"Minimum versions:\*\* Kubernetes ([\d.]+)", "README.md") == oldest
-    assert _found(r"\* Kubernetes ([\d.]+) or newer", "docs/operate/install.md") == oldest
+    assert _found(r"\* Kubernetes ([\d.]+) or newer", "docs/operate/requirements.md") == oldest
     assert _found(r"minimum=v(\S+)", "tests/cluster/module_files.sh") == oldest
 
 

@@ -29,9 +29,9 @@ from vgpu_testkit.kubectl.live import wait_for_doctor
 
 pytestmark = pytest.mark.timeout(1500)  # The first test also starts three nodes, and imports the images into each.
 
-SETUP, INSTALL = "docs/operate/setup.md", "docs/operate/install.md"
+SETUP, UNINSTALL = "docs/operate/setup.md", "docs/operate/uninstall.md"
 NODE_PODS = f"/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=app.kubernetes.io/component=node"
-LIMIT = "0MiB /   8192MiB"
+LIMIT = "0MiB /   4096MiB"
 
 
 @pytest.fixture(scope="module")
@@ -135,7 +135,7 @@ def test_a_failed_drain_stops_the_switch(installed: Site) -> None:
 
 def test_a_workload_with_a_share_keeps_running_when_the_driver_leaves(installed: Site) -> None:
     site, cluster = installed, installed.cluster
-    listing, uninstall = manual.step_with(INSTALL, "SHARE:"), manual.step_with("docs/operate/helm.md", "helm uninstall")
+    listing, uninstall = manual.step_with(UNINSTALL, "SHARE:"), manual.step_with(UNINSTALL, "helm uninstall")
     template = {"metadata": {"labels": {"app": "inference"}}, "spec": _share("", cores=30)["spec"]}
     spec = {"selector": {"matchLabels": {"app": "inference"}}, "template": template}
     cluster.api.create("/apis/apps/v1/namespaces/default/deployments", {"metadata": {"name": "inference"}, "spec": spec})
@@ -144,13 +144,13 @@ def test_a_workload_with_a_share_keeps_running_when_the_driver_leaves(installed:
     with pytest.raises(CommandFailed, match=r"default +first +manager\.nvidia\.com"):
         paste(cluster, uninstall)
 
-    paste(cluster, manual.step_with(INSTALL, "kubectl set resources"))
+    paste(cluster, manual.step_with(UNINSTALL, "kubectl set resources"))
     kubectl(cluster, "rollout", "status", "deployment/inference", "--timeout=120s")
     kubectl(cluster, "delete", "pod", "first")
     wait_until(lambda: not kubectl(cluster, "get", "resourceclaims", "-A", "-o", "name"), "no claim is left", timeout_s=120)
     assert _listed(paste(cluster, listing)) == []
     paste(cluster, uninstall)
-    paste(cluster, manual.step_with(INSTALL, "kubectl delete resourceclaimtemplates"))
+    paste(cluster, manual.step_with(UNINSTALL, "kubectl delete resourceclaimtemplates"))
 
     assert kubectl(cluster, "get", "resourceclaimtemplates,deviceclasses", "-A", "-o", "name") == ""
     kubectl(cluster, "rollout", "restart", "deployment/inference")
@@ -174,7 +174,7 @@ def _webhook_down(cluster: Cluster) -> Iterator[None]:
 
 def _share(name: str, **limits: int) -> Object:
     pod = plain_pod(name, "")
-    amounts = {"memory": "8Gi"} | limits
+    amounts = {"memory": "4Gi"} | limits
     pod["spec"]["containers"][0]["resources"]["limits"] = {f"manager.nvidia.com/{key}": value for key, value in amounts.items()}
     return pod
 

@@ -90,7 +90,7 @@ def test_installed_webhook_has_the_permissions_to_report_quota_usage(
 
 
 @pytest.mark.usefixtures("short_form")
-def test_the_pod_of_the_quickstart_sees_a_gpu_with_8_gib(namespace: Namespace, tmp_path: Path) -> None:
+def test_the_pod_of_the_quickstart_sees_a_gpu_with_4_gib(namespace: Namespace, tmp_path: Path) -> None:
     manifest = tmp_path / "first.yaml"
     page = (_ROOT / "docs/quickstart.md").read_text()
     manifest.write_text("---\n".join(re.findall(r"^```yaml\n(.*?)^```", page, re.M | re.S)))
@@ -98,4 +98,4 @@ def test_the_pod_of_the_quickstart_sees_a_gpu_with_8_gib(namespace: Namespace, t
     namespace.apply(manifest)
 
     namespace.wait_running("first")
-    assert "0MiB /   8192MiB" in namespace.inside("first", "nvidia-smi")
+    assert "0MiB /   4096MiB" in namespace.inside("first", "nvidia-smi")

@@ -63,7 +63,7 @@ def notes(running_cluster: Cluster, workloads: Namespace) -> Iterator[str]:
     """
     cluster = running_cluster
     release, label, _, test, example = manual.step_with(SETUP, "make release").commands
-    (install,) = manual.steps_of(SETUP)[-1].commands
+    (install,) = manual.step_with("docs/operate/replace-device-plugin.md", "helm install").commands
     kubectl(cluster, "label", "node", cluster.node_name, LABEL.replace("=true", "-"))
     try:
         with _tainted(cluster, GPU_TAINT):
@@ -99,7 +99,7 @@ def test_the_second_route_runs_an_existing_deployment_beside_a_share(cluster: Cl
     claim = cluster.api.get(f"{CLAIMS}/{plain['status']['extendedResourceClaimStatus']['resourceClaimName']}")
 
     assert [result["device"][:4] for result in claim["status"]["allocation"]["devices"]["results"]] == ["gpu-"]
-    assert "0MiB /   8192MiB" in workloads.inside("first", "nvidia-smi")
+    assert "0MiB /   4096MiB" in workloads.inside("first", "nvidia-smi")
     assert "preferredDuringSchedulingIgnoredDuringExecution" in workloads.pod("first")["spec"]["affinity"]["podAffinity"]
     assert "experimental" not in wait_for_doctor(cluster, "do not count shares: default/existing-gpus", is_good=True)
 

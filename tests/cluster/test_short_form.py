@@ -94,7 +94,7 @@ def test_pods_run_on_a_tainted_node_and_nvidias_name_is_the_count(namespace: Nam
     assert apply(namespace, document) == ""
 
     namespace.wait_running("first", "pair")
-    assert "0MiB /   8192MiB" in namespace.inside("first", "nvidia-smi")
+    assert "0MiB /   4096MiB" in namespace.inside("first", "nvidia-smi")
     assert [share.memory_bytes for share in namespace.slices("pair").values()] == [2 * GIB] * 2
     assert [apply(namespace, manifest) for manifest in (document, tolerant, tolerant)] == ["", "", ""]
     assert apply(namespace, pod("pair", limited({GPU: 1, MEMORY: "2Gi"}))) == Mentions(f"{GPU} cannot change from 2 to 1")

@@ -34,9 +34,9 @@ pytestmark = pytest.mark.timeout(1200)
 SETUP = "docs/operate/setup.md"
 PATCH = manual.step_with(SETUP, "kubectl patch daemonset").commands
 RELEASE, LABEL, _, TEST, EXAMPLE = manual.step_with(SETUP, "make release").commands
-(INSTALL,) = manual.steps_of(SETUP)[-1].commands
+(INSTALL,) = manual.step_with("docs/operate/replace-device-plugin.md", "helm install").commands
 SWITCH_IN, SWITCH_BACK = manual.steps_of("docs/migrate/node-by-node.md")
-UNINSTALL = manual.step_with("docs/operate/helm.md", "helm uninstall")
+UNINSTALL = manual.step_with("docs/operate/uninstall.md", "helm uninstall")
 
 
 @pytest.fixture
@@ -72,7 +72,7 @@ def test_a_service_keeps_running_while_a_node_is_switched_in_and_back(site: Site
 
         assert "PASS  short-form" in report
         assert site.wait_ready("first")["spec"]["nodeName"] == node
-        assert "0MiB /   8192MiB" in kubectl(cluster, "exec", "first", "--", "nvidia-smi")
+        assert "0MiB /   4096MiB" in kubectl(cluster, "exec", "first", "--", "nvidia-smi")
         assert "extendedResourceClaimStatus" in site.wait_ready("beside")["status"]
         assert kubectl(cluster, "exec", "beside", "--", "nvidia-smi", "-L").count("GPU-") == 1
         _check_preemption(site)

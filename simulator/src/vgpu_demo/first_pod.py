@@ -12,7 +12,7 @@ from vgpu_simulator.node.manifests import Consumer, Manifest, PodManifest, Share
 from vgpu_webhook.conversion.policy import short_form
 from vgpu_webhook.conversion.policy.pod_changes import ConversionContext, plan_changes
 
-REQUEST = "resources: {limits: {manager.nvidia.com/memory: 8Gi}}"
+REQUEST = "resources: {limits: {manager.nvidia.com/memory: 4Gi}}"
 
 _NAME, _CONTAINER = "notebook", "main"
 

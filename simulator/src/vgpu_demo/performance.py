@@ -38,7 +38,7 @@ async def perform(report: Report, *, stage: Stage, stack: Stack, supervisor: Sup
     pods = (*reversed(others), first)  # the drills use the first container, which must have one request
     report.document |= {"runtime": stage.version, "isolation": stage.isolation}
     report.show("The node's services are real. Kubernetes, the GPUs and the library that enforces limits are simulated.")
-    report.chapter("1. A pod requests 8 GiB of a GPU with one line")
+    report.chapter("1. A pod requests 4 GiB of a GPU with one line")
     report.fact(REQUEST)
     report.show(f"  It becomes {first.name} (A), and shares GPU 5. Each bar is a GPU's memory:")
     report.show(node_picture((first, *others), gpus=8, memory_bytes=_H100_BYTES, name="NVIDIA H100 80GB HBM3"))
@@ -64,25 +64,25 @@ async def perform(report: Report, *, stage: Stage, stack: Stack, supervisor: Sup
 
 async def _show_product(tenant: Tenant, claims: Path, *, late: DemoPod) -> None:
     story, report = tenant.story, tenant.story.report
-    report.chapter("2. Inside the container, the GPU has 8 GiB")
-    await tenant.show_nvidia_smi(total_gib=8)
+    report.chapter("2. Inside the container, the GPU has 4 GiB")
+    await tenant.show_nvidia_smi(total_gib=4)
     report.chapter("3. A CUDA program cannot exceed that")
     await tenant.start_cuda_program()
-    await tenant.allocate(6, step="allocate 6 GiB")
-    await tenant.exceed_limit(4, step="allocate 4 GiB more")
-    report.chapter("4. The share grows to 16 GiB while the program runs, as with `kubectl vgpu resize`")
-    async with extended(story, tenant.container, claims, memory_gib=8, cores=1):
-        await tenant.allocate(4, step="allocate 4 GiB more")
-        await tenant.show_nvidia_smi(total_gib=16)
+    await tenant.allocate(3, step="allocate 3 GiB")
+    await tenant.exceed_limit(2, step="allocate 2 GiB more")
+    report.chapter("4. The share grows to 8 GiB while the program runs, as with `kubectl vgpu resize`")
+    async with extended(story, tenant.container, claims, memory_gib=4, cores=1):
+        await tenant.allocate(2, step="allocate 2 GiB more")
+        await tenant.show_nvidia_smi(total_gib=8)
         report.chapter("5. nri-plugin, the service that gives new containers their limits, is killed")
         story.stop_nri()
-        await tenant.allocate(2, step="the program keeps running, and allocates 2 GiB more")
-        await tenant.exceed_limit(8, step="its limit still holds against 8 GiB more")
+        await tenant.allocate(1, step="the program keeps running, and allocates 1 GiB more")
+        await tenant.exceed_limit(4, step="its limit still holds against 4 GiB more")
         await story.arrive_without_nri(late)
         await _show_usage(tenant)
-        report.drill("the program frees its memory, and the share shrinks to 8 GiB")
+        report.drill("the program frees its memory, and the share shrinks to 4 GiB")
         await tenant.free()
-    await tenant.exceed_limit(10, step="allocate 10 GiB")
+    await tenant.exceed_limit(5, step="allocate 5 GiB")
 
 
 async def _show_usage(tenant: Tenant) -> None:

@@ -22,6 +22,7 @@ _PAGES = (
     "docs/operate/debugging.md",
     "docs/operate/troubleshooting.md",
     "docs/operate/monitoring.md",
+    "docs/operate/uninstall.md",
 )
 
 _LIBRARY = "ghcr.io/coldzerofear/vgpu-manager-dra-driver"
@@ -71,6 +72,14 @@ NOT_RUN = {
     ),
     "kubectl label namespace team-c manager.nvidia.com/gpu-memory-budget=0": _HELM,
     "kubectl vgpu doctor": "test_helm.py runs it, within the test process",
+    **dict.fromkeys(
+        (
+            "kubectl wait pod/first --for=condition=Ready --timeout=5m",
+            "kubectl exec first -- nvidia-smi --query-gpu=memory.total --format=csv",
+            "kubectl delete pod first",
+        ),
+        _BYSTANDERS,
+    ),
     "make demo": ".ci/run runs it",
     "make test": ".ci/run runs it",
     "make playground": "test_playground.py runs it",

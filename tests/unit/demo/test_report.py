@@ -48,4 +48,4 @@ def test_first_pod_has_the_line_of_the_readme_and_no_compute_limit(tmp_path: Pat
     pod = write_first_pod(tmp_path, gpu=5, gpu_bytes=80 << 30)
 
     assert f"\n{REQUEST}\n" in (Path(__file__).parents[3] / "README.md").read_text()
-    assert pod.containers[0].slices == (Slice(gpu=5, memory_bytes=8 << 30, cores_percent=100),)
+    assert pod.containers[0].slices == (Slice(gpu=5, memory_bytes=4 << 30, cores_percent=100),)
