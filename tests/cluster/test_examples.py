@@ -42,7 +42,7 @@ _LINKED = "topology/nvlink-group.yaml"
 
 
 def test_every_example_is_tried() -> None:
-    elsewhere = ("fill_share.py", "short-form/pod.yaml")  # test_helm.py and test_short_form.py
+    elsewhere = ("fill_share.py", "short-form/pod.yaml", "one-node/shares.yaml")  # test_{helm,short_form,one_node}.py
     tried = [*_GIVEN, *_WHOLE, _LINKED, *elsewhere]
 
     assert sorted(str(path.relative_to(_EXAMPLES)) for path in _EXAMPLES.rglob("*.*")) == sorted(tried)
