@@ -249,7 +249,8 @@ def test_every_page_is_within_two_clicks_of_the_index() -> None:
 
 
 def test_every_documented_command_runs_on_the_cluster_or_has_a_reason_not_to() -> None:
-    documented = {command for page in DOCUMENTS for step in manual.steps_of(page) for command in step.commands}
+    pages = DOCUMENTS.keys() - {"docs/operate/one-node.md"}  # tests/cluster/test_one_node.py pastes its blocks
+    documented = {command for page in pages for step in manual.steps_of(page) for command in step.commands}
     run = {command for step in manual.steps_in_order() for command in step.commands}
 
     assert documented == run | manual.NOT_RUN.keys(), "NOT_RUN in vgpu_testkit/manual.py must say which test runs the command"
@@ -290,6 +291,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/operate/helm.md": {"--kube-version", "--reset-then-reuse-values", "--set", "--skip-tests", "--values", "--wait"},
         "docs/operate/large-clusters.md": {"--ignore-not-found", "--show-managed-fields", "--subresource"},  # of kubectl
         "docs/operate/node-pools.md": {"--wait"},
+        "docs/operate/one-node.md": {"--always"},  # of git
         "docs/operate/upgrade.md": {"--set", "--wait"},
         "docs/operate/hardware-check.md": {"--allow-busy", "--hardware", "--library", "--platform", "--report", "--wildcards"},
         "docs/quickstart.md": {"--no-deps", "--report"},  # of pip and vgpu-demo

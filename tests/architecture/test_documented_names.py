@@ -1,0 +1,66 @@
+"""The manual has every name that users type or select by. test_documents.py checks the references of flags, metrics and more."""
+
+import re
+from functools import cache
+from pathlib import Path
+
+import pytest
+import yaml
+
+ROOT = Path(__file__).parents[2]
+
+# For each list of the public surface, the part of a line that users type.
+_TYPED = {
+    "devices": r"^class (?!mig-manager-)(\S+)|^\w+ (?:attribute|capacity) (?!memorySlice)(\S+)",
+    "labels": r"^(?:code|manifests) (?!nvidia.com/mig-\d|\*)(\S+)|^node nvidia.com/(\S+)",
+    "commands": r"^(?:kubectl vgpu|vgpuctl) \S+ (--[\w-]+)",
+    "variables": r"^read (\S*VGPU\S+|DP_\S+|CDI_\S+)",
+}
+# Only our programs and manifests write or read these keys.
+_INTERNAL = {
+    *("manager.nvidia.com/no-default-spreading", "manager.nvidia.com/placeholder-group", "manager.nvidia.com/rehearsal"),
+    *("manager.nvidia.com/renamed", "manager.nvidia.com/reservations", "manager.nvidia.com/short-form-node"),
+    "manager.nvidia.com/startup-taint",
+    *("manager.nvidia.com/minor", "manager.nvidia.com/type"),  # the qualified names of two attributes
+    *("nvidia.com/gfd.timestamp", "nvidia.com/gpu.deploy.operator-validator"),  # `doctor` recognizes NVIDIA's programs by these
+    *("nvidia.com/use-gpu", "nvidia.com/nouse-gpu"),  # prefixes of annotations
+}
+
+
+@cache
+def _manual():
+    pages = [ROOT / "README.md", *(page for page in ROOT.glob("docs/**/*.md") if page.parent.name != "dev")]
+    return "\n".join(page.read_text() for page in pages)
+
+
+def _undocumented(names, manual):
+    words = {word.rstrip(".") for pattern in (r"[\w.-]+", r"[\w./-]+") for word in re.findall(pattern, manual)}
+    return {name for name in names if name not in words and not any(word.startswith(f"{name}.") for word in words)}
+
+
+@pytest.mark.parametrize("kind", _TYPED)
+def test_manual_has_every_typed_name(kind):
+    listed = (ROOT / f"tests/compatibility/surface/{kind}.txt").read_text()
+    names = {match[match.lastindex] for match in re.finditer(_TYPED[kind], listed, re.MULTILINE)}
+    # An abbreviation that a release accepted stays in the list.
+    names -= {name for name in names if name.startswith("--") and any(other.startswith(name) for other in names - {name})}
+
+    assert len(names) > 5
+    assert _undocumented(names - _INTERNAL, _manual()) == set(), (
+        "describe each in the manual, or in _INTERNAL if no user needs it"
+    )
+
+
+def test_manual_has_every_top_level_helm_value():
+    """The comments of values.yaml describe the values below them."""
+    values = yaml.safe_load((ROOT / "deploy/helm/vgpu/values.yaml").read_text())
+
+    assert "sharesOnly" in values
+    assert _undocumented(values, _manual()) == set(), "add each to docs/operate/helm.md"
+
+
+def test_part_of_a_longer_name_does_not_count():
+    manual = "Set `a.io/core-limit`, `--no-wait` and `global.registry`. Select by a.io/type."
+    names = ["a.io/core", "a.io/core-limit", "--no", "--no-wait", "global", "a.io/type", "type"]
+
+    assert _undocumented(names, manual) == {"a.io/core", "--no"}
