@@ -83,12 +83,13 @@ spec:
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
 ---
+# The sync wave lets the controller exit before Argo CD deletes its account: components/preemption/kustomization.yaml.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: vgpu-controller
   namespace: vgpu-manager
-  annotations: {config.kubernetes.io/local-config: "true"}
+  annotations: {config.kubernetes.io/local-config: "true", argocd.argoproj.io/sync-wave: "-1"}
 ---
 # Leader election. Each job's component adds the permissions of that job.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -96,7 +97,7 @@ kind: Role
 metadata:
   name: vgpu-controller
   namespace: vgpu-manager
-  annotations: {config.kubernetes.io/local-config: "true"}
+  annotations: {config.kubernetes.io/local-config: "true", argocd.argoproj.io/sync-wave: "-1"}
 rules:
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [vgpu-controller], verbs: [get, update]}
@@ -106,7 +107,7 @@ kind: RoleBinding
 metadata:
   name: vgpu-controller
   namespace: vgpu-manager
-  annotations: {config.kubernetes.io/local-config: "true"}
+  annotations: {config.kubernetes.io/local-config: "true", argocd.argoproj.io/sync-wave: "-1"}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: vgpu-controller}
 subjects:
   - {kind: ServiceAccount, name: vgpu-controller, namespace: vgpu-manager}

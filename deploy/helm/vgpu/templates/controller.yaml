@@ -6,11 +6,13 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   {{- include "vgpu.controller.metadata" . }}
+  annotations: {argocd.argoproj.io/sync-wave: "-1"}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   {{- include "vgpu.controller.metadata" . }}
+  annotations: {argocd.argoproj.io/sync-wave: "-1"}
 rules:
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [vgpu-controller], verbs: [get, update]}
@@ -19,6 +21,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   {{- include "vgpu.controller.metadata" . }}
+  annotations: {argocd.argoproj.io/sync-wave: "-1"}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: vgpu-controller}
 subjects:
   - {kind: ServiceAccount, name: vgpu-controller, namespace: {{ quote .Release.Namespace }}}

@@ -8,6 +8,7 @@ metadata:
   name: vgpu-manager-preemption
   labels:
     {{- include "vgpu.labels" . | nindent 4 }}
+  annotations: {argocd.argoproj.io/sync-wave: "-1", argocd.argoproj.io/sync-options: PruneLast=true}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -84,6 +85,7 @@ metadata:
   name: vgpu-manager-preemption
   labels:
     {{- include "vgpu.labels" . | nindent 4 }}
+  annotations: {argocd.argoproj.io/sync-wave: "-1", argocd.argoproj.io/sync-options: PruneLast=true}
 spec:
   policyName: vgpu-manager-preemption
   validationActions: [Deny]
@@ -95,6 +97,7 @@ metadata:
   name: vgpu-manager-gpu-holds
   labels:
     {{- include "vgpu.labels" . | nindent 4 }}
+  annotations: {argocd.argoproj.io/sync-wave: "-1", argocd.argoproj.io/sync-options: PruneLast=true}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -135,6 +138,7 @@ metadata:
   name: vgpu-manager-gpu-holds
   labels:
     {{- include "vgpu.labels" . | nindent 4 }}
+  annotations: {argocd.argoproj.io/sync-wave: "-1", argocd.argoproj.io/sync-options: PruneLast=true}
 spec:
   policyName: vgpu-manager-gpu-holds
   validationActions: [Deny]
@@ -145,6 +149,7 @@ metadata:
   name: vgpu-controller-preemption
   labels:
     {{- include "vgpu.labels" . | nindent 4 }}
+  annotations: {argocd.argoproj.io/sync-wave: "-1", argocd.argoproj.io/sync-options: PruneLast=true}
 rules:
   - apiGroups: [""]
     resources: [namespaces, persistentvolumeclaims, persistentvolumes]
@@ -181,6 +186,7 @@ metadata:
   name: vgpu-controller-preemption
   labels:
     {{- include "vgpu.labels" . | nindent 4 }}
+  annotations: {argocd.argoproj.io/sync-wave: "-1", argocd.argoproj.io/sync-options: PruneLast=true}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -197,6 +203,7 @@ metadata:
   name: vgpu-controller-gpu-holds
   labels:
     {{- include "vgpu.labels" . | nindent 4 }}
+  annotations: {argocd.argoproj.io/sync-wave: "-1", argocd.argoproj.io/sync-options: PruneLast=true}
 rules:
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [clusterroles]
@@ -213,6 +220,7 @@ metadata:
   name: vgpu-controller-gpu-holds
   labels:
     {{- include "vgpu.labels" . | nindent 4 }}
+  annotations: {argocd.argoproj.io/sync-wave: "-1", argocd.argoproj.io/sync-options: PruneLast=true}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole

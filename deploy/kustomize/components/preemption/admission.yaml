@@ -4,6 +4,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: vgpu-manager-preemption
+  annotations: {argocd.argoproj.io/sync-wave: "-1", argocd.argoproj.io/sync-options: PruneLast=true}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -78,6 +79,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: vgpu-manager-preemption
+  annotations: {argocd.argoproj.io/sync-wave: "-1", argocd.argoproj.io/sync-options: PruneLast=true}
 spec:
   policyName: vgpu-manager-preemption
   validationActions: [Deny]
@@ -87,6 +89,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: vgpu-manager-gpu-holds
+  annotations: {argocd.argoproj.io/sync-wave: "-1", argocd.argoproj.io/sync-options: PruneLast=true}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -125,6 +128,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: vgpu-manager-gpu-holds
+  annotations: {argocd.argoproj.io/sync-wave: "-1", argocd.argoproj.io/sync-options: PruneLast=true}
 spec:
   policyName: vgpu-manager-gpu-holds
   validationActions: [Deny]
