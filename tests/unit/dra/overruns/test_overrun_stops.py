@@ -156,7 +156,7 @@ async def test_container_is_not_stopped_before_its_start_is_recorded(scene, monk
     assert scene.stopped_pods() == ["greedy"]
 
 
-async def test_failed_stop_is_logged_counted_and_retried_without_an_event(scene, greedy):
+async def test_failed_stop_is_logged_once_counted_and_retried_without_an_event(scene, greedy):
     def fail(_):
         raise PreconditionFailed("the node needs cgroup v2")
 
@@ -166,9 +166,22 @@ async def test_failed_stop_is_logged_counted_and_retried_without_an_event(scene,
     with capture_logs() as logs:
         await scene.poll(6)
 
-    assert [line["reason"] for line in logs if line["log_level"] == "error"] == ["the node needs cgroup v2"] * 2
+    assert [line["reason"] for line in logs if line["log_level"] == "error"] == ["the node needs cgroup v2"]
     assert (incidents(scene, "overrun_stop_failed"), incidents(scene, "overrun_stopped")) == (2, None)
     assert ("greedy", "VgpuOverrunStopped") not in scene.events.take()
+
+
+async def test_failed_stop_is_logged_again_for_the_next_overrun(scene, greedy):
+    def fail(_):
+        raise PreconditionFailed("the node needs cgroup v2")
+
+    scene.begin(kill=fail)
+    with capture_logs() as logs:
+        for used_mib in (24876, 100, 24876):
+            scene.use(greedy, used_mib)
+            await scene.poll(6)
+
+    assert [line["event"] for line in logs if line["log_level"] == "error"] == ["container with an overrun not stopped"] * 2
 
 
 async def test_container_that_exited_by_itself_is_not_said_to_be_killed(scene, greedy):

@@ -25,7 +25,7 @@ from vgpu_dra.tree.ledger import Ledger
 from vgpu_dra.tree.reported import ReportedStates
 from vgpu_state.claims import Binding
 from vgpu_state.errors import NotReady, PreconditionFailed
-from vgpu_state.ids import GpuUuid
+from vgpu_state.ids import GpuUuid, RuntimeId
 from vgpu_state.objects import overruns
 
 _log = structlog.get_logger()
@@ -61,6 +61,7 @@ class OverrunWatch:
         self._detector = Detector()
         self._reports = Reports()
         self._unreadable: Faults[GpuUuid] = Faults()
+        self._unstoppable: Faults[RuntimeId] = Faults()
         self._logged: dict[tuple[str, str], Offender] = {}
         metrics.watch_overruns(self._reports.gauge)
 
@@ -79,6 +80,7 @@ class OverrunWatch:
         self._detector.observe(usages)
         offenders = self._detector.offenders()
         self._log_changes(offenders)
+        self._unstoppable.keep({offender.share.binding.runtime_id for offender in offenders if offender.share.binding})
         due = self._reports.take_due(usages, offenders, now_s=time.monotonic(), now=datetime.now(UTC))
         if self._stored is not None and (unended := self._reports.unended()) != self._unended:
             await self._workers.run(partial(self._store, self._stored, unended))
@@ -151,7 +153,8 @@ class OverrunWatch:
             was_running = await self._workers.run(partial(kill, stop.binding))
         except PreconditionFailed as exc:
             self._metrics.events.labels("overrun_stop_failed").inc()
-            _log.error("container with an overrun not stopped", reason=str(exc), **_log_keys(offender))
+            if self._unstoppable.begins(stop.binding.runtime_id, str(exc)):
+                _log.error("container with an overrun not stopped", reason=str(exc), **_log_keys(offender))
             return
         if was_running:
             message = overruns.stopped_message(offender.overrun, request_bytes=offender.request_bytes)
