@@ -25,9 +25,9 @@ def _container(*values: str, pod: str = "pod-a", state: ContainerState = Contain
 
 @pytest.mark.parametrize(
     ("timeout_ns", "deadline_s"),
-    [(0, 1.5), (-5, 1.5), (2_000_000_000, 1.5), (1_000_000_000, 0.75), (30_000_000_000, 1.5), (1000, 7.5e-7)],
+    [(0, 1.5), (-5, 1.5), (2 * 10**9, 1.5), (10**9, 0.75), (10 * 10**9, 7.5), (30 * 10**9, 10), (1000, 7.5e-7)],
 )
-def test_deadline_is_three_quarters_of_the_runtimes_and_at_most_1_5_s(timeout_ns: int, deadline_s: float) -> None:
+def test_deadline_is_three_quarters_of_the_runtimes_and_at_most_10_s(timeout_ns: int, deadline_s: float) -> None:
     assert hook_rules.hook_deadline_s(timeout_ns) == deadline_s
 
 

@@ -6,7 +6,9 @@ import asyncio
 import time
 
 import pytest
+from structlog.testing import capture_logs
 
+from vgpu_nri import app
 from vgpu_nri.config import Config
 from vgpu_nri.protocol.ttrpc.envelope import Response
 from vgpu_proto import nri, partitions
@@ -147,6 +149,26 @@ async def test_hung_dra_plugin_is_an_error_reply_before_the_timeout(
     assert virtual_time.since(begun_s) == 0.75
     assert answer.code == 14
     assert answer.message.startswith(f"EnsurePartition {_WHO}: dra-plugin did not respond within 0.75 s")
+
+
+@pytest.mark.parametrize("timing", [app.Timing()], ids=["shipped"])
+@pytest.mark.parametrize(
+    ("timeout_s", "stall_s", "answered_s", "logged"),
+    [(2, 5, 1.5, "hook failed"), (10, 5, 5, "hook handled"), (10, 20, 7.5, "hook failed"), (60, 20, 10, "hook failed")],
+)
+async def test_longer_timeout_of_the_runtime_lets_a_start_outlast_a_stall_within_a_bound(
+    attached, dra, virtual_time, timeout_s, stall_s, answered_s, logged
+):
+    await attached.call("CreateContainer", messages.create())
+    dra.hung["RecordStart"] = asyncio.Event()
+    asyncio.get_running_loop().call_later(stall_s, dra.hung["RecordStart"].set)
+
+    begun_s = virtual_time.now_s
+    with capture_logs() as lines:
+        answer = await attached.call("StartContainer", messages.start(), timeout_ns=timeout_s * 10**9)
+
+    assert (virtual_time.since(begun_s), answer.code) == (answered_s, 0 if logged == "hook handled" else 14)
+    assert [line["event"] for line in lines if line.get("hook") == "start"] == [logged]
 
 
 @pytest.mark.parametrize(

@@ -31,7 +31,7 @@ from vgpu_nri.runtime.succession import HandoverServer, Standby
 from vgpu_nri.telemetry import Telemetry
 
 _log = structlog.get_logger()
-_DRAIN_S = 2.0  # longer than the longest deadline of a hook
+_DRAIN_S = hook_rules.LONGEST_HOOK_S + 0.5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,8 +16,8 @@ class Phase(Enum):
     UNREACHABLE = "the runtime cannot be reached"
     CONNECTED = "connected, not synchronized yet"
     HELD_UP = (
-        "waiting for NRI synchronization: the runtime starts no containers until Terminating pods have exited; list them with "
-        "kubectl get pods -A -o wide"
+        "waiting for NRI synchronization: the runtime starts no containers until its running calls have ended; it is "
+        "stopping Terminating pods (kubectl get pods -A -o wide), or is slow because the node is short of CPU or disk bandwidth"
     )
     SYNCHRONIZED = "synchronized"
     CLOSED = "the session ended"
@@ -59,7 +59,7 @@ class Health:
         self._note_reachable()
 
     def held_up(self) -> None:
-        """Records that the runtime is waiting for terminating containers. A restart of this process would not help."""
+        """Records that the runtime is waiting for its running calls. A restart of this process would not help."""
         self._enter(Phase.HELD_UP, "")
         self._reachable_since = None
 

@@ -10,9 +10,10 @@ from vgpu_state import container_abi, grants
 from vgpu_state.errors import MalformedInput, PreconditionFailed
 from vgpu_state.ids import ClaimUid
 
-# The runtime handles one NRI request at a time, so each wait delays all containers of the node. Three quarters of its default
-# timeout of 2 s: during an update on a busy node, the next dra-plugin takes more than a second to start.
-LONGEST_HOOK_S = 1.5
+# The runtime handles one NRI request at a time, so each wait delays all containers of the node. The bound keeps a hung dra-plugin
+# from blocking them for as long as a timeout that was raised for another plugin.
+LONGEST_HOOK_S = 10.0
+_DEFAULT_TIMEOUT_S = 2.0  # plugin_request_timeout of containerd and CRI-O
 _SHARE = 0.75
 MAX_ENV = 1 << 16  # variables of a container with a share: about as many as Linux passes to a program
 
@@ -27,9 +28,8 @@ def hook_deadline_s(timeout_ns: int) -> float:
 
     After its timeout the runtime creates the container without our answer. The remaining time is for delivering an error reply.
     """
-    if timeout_ns <= 0:
-        return LONGEST_HOOK_S
-    return min(timeout_ns / 1e9 * _SHARE, LONGEST_HOOK_S)
+    timeout_s = timeout_ns / 1e9 if timeout_ns > 0 else _DEFAULT_TIMEOUT_S
+    return min(timeout_s * _SHARE, LONGEST_HOOK_S)
 
 
 def is_late(taken_s: float, *, timeout_ns: int) -> bool:

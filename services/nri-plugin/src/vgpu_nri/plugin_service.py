@@ -308,5 +308,5 @@ def _error_status(error: Exception) -> tuple[Status, str]:
     if isinstance(error, VgpuError):
         grpc_error = status.to_grpc(error)
         return grpc_error.status, str(error)
-    _log.error("hook failed", error=str(error), exc_info=error, op_id=context.op_id.get())
+    _log.error("internal error in a hook", error=str(error), exc_info=error, op_id=context.op_id.get())
     return Status.INTERNAL, f"internal error of nri-plugin: {type(error).__name__}"

@@ -22,7 +22,7 @@ CONNECTION_LOST = "connection_lost"
 
 _KEPT_CALLS = 200
 # A call should take at most 0.6 ms (median) and 2 ms (p99) for a container without a vGPU, and 6 and 15 ms for one with a vGPU.
-# The runtime waits for 2 s.
+# The runtime waits for 2 s by default.
 _BUCKETS_S = (0.0003, 0.0006, 0.001, 0.002, 0.004, 0.006, 0.01, 0.015, 0.03, 0.1, 0.3, 1.0, 2.0)
 
 
@@ -95,7 +95,7 @@ class Telemetry:
         if call.outcome == OK:
             _log.info("hook handled", **log_fields)
         else:
-            _log.warning("hook handled", **log_fields)
+            _log.warning("hook failed", **log_fields)
 
     def synchronized(self, *, reported: int, unbound: int, drifted: int) -> None:
         self._containers.labels("reported").set(reported)

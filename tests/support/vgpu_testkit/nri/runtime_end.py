@@ -35,6 +35,7 @@ class PluginConnection:
         self._answers: dict[int, asyncio.Future[Response]] = {}
         self.requests: asyncio.Queue[RequestReceived] = asyncio.Queue()
         self.closed = asyncio.Event()
+        self.timeout_ns = _REQUEST_TIMEOUT_NS  # plugin_request_timeout
 
     async def read(self) -> None:
         """Takes in what the plugin sends until it closes."""
@@ -57,11 +58,10 @@ class PluginConnection:
         """Sends any bytes, also such as no runtime would send."""
         self._writer.write(data)
 
-    async def call(
-        self, method: str, message: Any, *, timeout_ns: int = _REQUEST_TIMEOUT_NS, service: str = PLUGIN_SERVICE
-    ) -> Response:
+    async def call(self, method: str, message: Any, *, timeout_ns: int | None = None, service: str = PLUGIN_SERVICE) -> Response:
         """Calls the plugin. The answer is cancelled when the plugin closes the connection."""
         payload = message if isinstance(message, bytes) else message.SerializeToString()
+        timeout_ns = self.timeout_ns if timeout_ns is None else timeout_ns
         request = Request(service=service, method=method, payload=payload, timeout_ns=timeout_ns)
         stream_id, data = self._encode(request)
         answer: asyncio.Future[Response] = asyncio.get_running_loop().create_future()

@@ -27,7 +27,6 @@ PREPARE_HOLD = "vgpu_dra.kubelet.dra_service:TAKE_S"
 PREPARE_RETRIES = ("vgpu_dra.kubelet.retries:_FIRST_S", "vgpu_dra.kubelet.retries:_LONGEST_S")
 POD_RESOURCES_DEADLINE = "vgpu_dra.partitions.pod_resources_client:PodResourcesClient.__init__.answer_s"
 NRI_LEASE = "vgpu_dra.peers.nri_lease:LEASE_S"
-NRI_HOOK = "vgpu_nri.hook_rules:LONGEST_HOOK_S"
 RELAYED_EVENTS_DEADLINE = "vgpu_gpus.setup.file:_LISTENER_TIMEOUT_S"
 MONITOR_SOURCE_DEADLINE = "vgpu_monitor.sources.source:READ_TIMEOUT_S"
 PID_REFRESH = "vgpu_registry.pid_refresher:PERIOD_S"
@@ -45,7 +44,6 @@ _DEADLINES = (
     TOPOLOGY_DEADLINE,
     POD_RESOURCES_DEADLINE,
     NRI_LEASE,
-    NRI_HOOK,
     PID_REFRESH,
     OVERRUN_POLL,
     MONITOR_SOURCE_DEADLINE,

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import os
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from structlog.testing import capture_logs
 
 from vgpu_daemon import run
 from vgpu_daemon.shutdown_barrier import Barrier
@@ -15,6 +18,7 @@ from vgpu_nri.config import Config
 from vgpu_nri.protocol.ttrpc.envelope import Response
 from vgpu_nri.runtime.reconnect import LinkTiming
 from vgpu_proto import nri
+from vgpu_testkit.messages import Mentions
 from vgpu_testkit.nri import bench, messages, runtime_end
 from vgpu_testkit.nri.fake_partitions import FakePartitions
 from vgpu_testkit.nri.runtime_end import RuntimeEnd
@@ -39,6 +43,29 @@ async def test_plugin_comes_back_under_a_new_session_when_the_runtime_closes(
     metrics = await bench.page(config, "/metrics")
     assert 'vgpu_nri_closes_total{reason="runtime_closed"} 1.0' in metrics
     assert "vgpu_nri_reconnects_total 1.0" in metrics
+
+
+@pytest.mark.parametrize("restarts", [False, True], ids=["late answer", "restart of the runtime"])
+async def test_log_names_the_timeout_only_if_the_runtime_closed_the_connection_without_restarting(dra, config, restarts):
+    path = Path(config.nri_socket)
+    with capture_logs() as lines:
+        async with AsyncExitStack() as listening, bench.running(config, app.Timing()):
+            runtime = await listening.enter_async_context(runtime_end.listening(path))
+            first = await runtime.accept()
+            await first.attach()
+            await dra.wait_for("Synchronize")
+
+            first.close()
+            if restarts:
+                await listening.aclose()
+                runtime = await listening.enter_async_context(runtime_end.listening(path))
+                os.utime(path, ns=(0, 0))  # in real time, a restart takes longer than a tick of the file system's clock
+            await (await runtime.accept()).accept_registration()
+            await bench.until_page(config, "/readyz", "waiting for NRI synchronization")
+
+    reasons = {line["event"]: line["reason"] for line in lines if line["event"].startswith("runtime ")}
+    assert reasons.pop("runtime is waiting for its running calls") == Mentions("Terminating pods", "short of CPU")
+    assert reasons == ({} if restarts else {"runtime dropped nri-plugin": Mentions("raise plugin_request_timeout")})
 
 
 async def test_plugin_that_waits_for_a_driver_upgrade_serves_its_session_but_opens_no_other(

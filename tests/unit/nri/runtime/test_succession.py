@@ -28,6 +28,7 @@ from vgpu_testkit.nri.messages import ID
 from vgpu_testkit.nri.runtime_end import PluginConnection, RuntimeEnd
 
 _OTHER = "b" * 64
+_LONG_TIMEOUT_NS = 60_000_000_000
 Start = Callable[[], Awaitable[ForkedService]]
 
 
@@ -37,9 +38,7 @@ async def start(config: Config) -> AsyncIterator[Start]:
     started: list[ForkedService] = []
 
     async def run() -> ForkedService:
-        process = ForkedService(
-            "vgpu_testkit.nri.without_deadlines", f"--run-dir={config.run_dir}", f"--nri-socket={config.nri_socket}"
-        )
+        process = ForkedService("vgpu_nri.app", f"--run-dir={config.run_dir}", f"--nri-socket={config.nri_socket}")
         started.append(process)
         if len(started) > 1:
             page = waiting_socket(config.debug_socket, process.pid)
@@ -66,7 +65,9 @@ async def _has_no_connection(page: Path) -> bool:
 
 
 async def _attached(runtime: RuntimeEnd) -> PluginConnection:
+    """Accepts a plugin as a runtime with a long timeout does, since these processes run in real time."""
     connection = await runtime.accept()
+    connection.timeout_ns = _LONG_TIMEOUT_NS
     await connection.attach()
     return connection
 
@@ -157,7 +158,7 @@ async def test_instance_that_dies_while_the_runtime_is_held_up_is_followed(
     await start()
 
     first.kill()
-    await connection.call("Synchronize", nri.SynchronizeRequest())
+    await connection.call("Synchronize", nri.SynchronizeRequest(), timeout_ns=_LONG_TIMEOUT_NS)
 
     await dra.wait_for("RenewSession")
     assert runtime.connections.empty()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -27,6 +28,10 @@ _log = structlog.get_logger()
 
 _MAX_CRASHES = 2
 _ADVICE = "see the runtime's log; if a pod is too large for the container list, dra-plugin's /readyz names it"
+_DROPPED = (
+    "the runtime closed the connection without restarting, as it does when an answer misses its NRI timeout; the node may be "
+    "short of CPU; raise plugin_request_timeout, see docs/operate/failure-modes.md#a-late-answer-to-the-runtime"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,8 +39,8 @@ class LinkTiming:
     """How long to wait for the runtime, and how soon to connect again. All in seconds.
 
     `watchdog_s` closes a session in which the runtime has not called Synchronize. containerd 1.7 stops calling after a failed
-    Synchronize, which nothing else would detect. containerd 2 calls it once all terminating containers have exited. If that takes
-    longer than `held_up_s`, /readyz reports it.
+    Synchronize, which nothing else would detect. containerd 2 calls it once its running calls have ended, such as the stop of a
+    container. If that takes longer than `held_up_s`, /readyz reports it.
 
     After a restart of the runtime, containers can be created before this process has reconnected, and so without a partition. So
     for `brisk_for_s` after startup or after a session closed, a missing socket is retried every `brisk_retry_s`. That costs the
@@ -77,6 +82,7 @@ class RuntimeLink:
         self._trunk: RuntimeConnection | None = None
         self._fast_retries_until = float("-inf")
         self._has_ended_early = False  # whether the last session closed before the runtime had sent its list of containers
+        self._closed_by: tuple[int, int] | None = None  # the `_runtime_instance` that closed the last, synchronized session
         self._crashes = 0
         self._may_connect = True
 
@@ -162,6 +168,9 @@ class RuntimeLink:
         else:
             session, sock = inheritance.session, inheritance.connection
             _log.info("connection taken over", socket=self._socket_path, session=session.id)
+        runtime = _runtime_instance(self._socket_path)
+        if runtime is not None and runtime == self._closed_by:
+            _log.error("runtime dropped nri-plugin", socket=self._socket_path, reason=_DROPPED)
         self._session = session
         synchronized = asyncio.Event()
         notices = SessionCallbacks(
@@ -184,6 +193,7 @@ class RuntimeLink:
             trunk.abort()
             self._successors.withdraw()
             self._has_ended_early = closed.reason is CloseReason.RUNTIME_CLOSED and session.state is not State.SYNCHRONIZED
+            self._closed_by = runtime if closed.reason is CloseReason.RUNTIME_CLOSED and not self._has_ended_early else None
             session.close()
             if self._has_ended_early:
                 closed = replace(closed, detail=f"{closed.detail} before it had sent its list of containers; {_ADVICE}")
@@ -250,7 +260,7 @@ class RuntimeLink:
         _log.info("registered with the runtime", socket=self._socket_path, session=session.id)
 
     async def _wait_for_list(self, session: Session, synchronized: asyncio.Event) -> None:
-        """Waits for Synchronize. It has no timeout if the runtime waits for terminating containers: reconnecting cannot help.
+        """Waits for Synchronize. It has no timeout if the runtime waits for its running calls: reconnecting cannot help.
 
         Raises:
             TimeoutError: a runtime that stops calling after a failure has not called for `watchdog_s`.
@@ -266,7 +276,7 @@ class RuntimeLink:
                 return
             self._successors.offer(session, connection)
         self._health.held_up()
-        _log.warning("runtime is waiting for terminating containers", socket=self._socket_path, reason=Phase.HELD_UP.value)
+        _log.warning("runtime is waiting for its running calls", socket=self._socket_path, reason=Phase.HELD_UP.value)
 
     def _note_torn(self, session: Session, connection: socket.socket, is_torn: bool) -> None:
         if is_torn:
@@ -278,3 +288,12 @@ class RuntimeLink:
         """Closes the session after the current answer has been written."""
         if self._trunk is not None:
             asyncio.get_running_loop().call_soon(self._trunk.close, reason, detail)
+
+
+def _runtime_instance(socket_path: str) -> tuple[int, int] | None:
+    """Returns a value that changes when the runtime restarts, since it then creates its socket again. None without a socket."""
+    try:
+        status = os.stat(socket_path)
+    except OSError:
+        return None
+    return status.st_ino, status.st_mtime_ns
