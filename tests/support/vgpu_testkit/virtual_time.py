@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import selectors
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import Any
@@ -33,6 +33,7 @@ class VirtualTime:
         self._origin_s = float(int(time.monotonic()))
         self._elapsed_s = 0.0
         self._jobs: set[asyncio.Future[Any]] = set()
+        self._waiting_threads = 0
         self._is_paused = self._are_threads_blocked = self._is_installed = False
 
     @property
@@ -49,6 +50,18 @@ class VirtualTime:
         passed = asyncio.Event()
         asyncio.get_running_loop().call_later(seconds, passed.set)
         await passed.wait()
+
+    def wait_in_thread(self, loop: asyncio.AbstractEventLoop, wait: Callable[[], Awaitable[object]]) -> None:
+        """Blocks the calling thread pool job until `wait` has returned on the loop. The clock does not wait for it meanwhile."""
+
+        async def counted() -> None:
+            self._waiting_threads += 1
+            try:
+                await wait()
+            finally:
+                self._waiting_threads -= 1
+
+        asyncio.run_coroutine_threadsafe(counted(), loop).result()
 
     @contextmanager
     def paused(self) -> Iterator[None]:
@@ -97,7 +110,7 @@ class VirtualTime:
         self._elapsed_s += _ITERATION_S
         if not timeout_s:
             return select(timeout_s)
-        if self._is_paused or (self._jobs and not self._are_threads_blocked):
+        if self._is_paused or (len(self._jobs) > self._waiting_threads and not self._are_threads_blocked):
             return select(None)
         has_sockets = len(selector.get_map()) > 1  # The loop always watches its own wake-up socket.
         ready = select(_DELIVERY_S if has_sockets and timeout_s >= _LONG_JUMP_S else 0)

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from vgpu_daemon.workers import Workers
+from vgpu_daemon.workers import Lane, Workers
 from vgpu_testkit.virtual_time import VirtualTime
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
@@ -56,3 +56,49 @@ async def test_failed_work_ends_its_turn() -> None:
         async with asyncio.timeout(5):
             with pytest.raises(ZeroDivisionError):
                 await workers.run(lambda: 1 // 0, queues=("claim",))
+
+
+async def test_hooks_of_a_busy_queue_go_first_and_the_other_jobs_keep_their_order() -> None:
+    workers, may_end, ran = Workers(), threading.Event(), list[str]()
+    arrivals = {"prepare": Lane.RETRIED, "pids": Lane.REGISTRATION, "stop": Lane.HOOK, "poll": Lane.RETRIED, "start": Lane.HOOK}
+    jobs = asyncio.gather(
+        workers.run(may_end.wait, queues=("claim",)),
+        *(workers.run(lambda name=name: ran.append(name), queues=("claim",), lane=lane) for name, lane in arrivals.items()),
+    )
+    await asyncio.sleep(0)
+    ran.append("the running job ends")
+    may_end.set()
+    await jobs
+
+    assert ran == ["the running job ends", "stop", "start", "prepare", "pids", "poll"]
+
+
+@pytest.mark.parametrize("lane", [Lane.HOOK, Lane.REGISTRATION])
+async def test_later_job_takes_no_free_queue_of_a_waiting_job_that_cannot_be_retried(lane: Lane) -> None:
+    workers, may_end, ran = Workers(), threading.Event(), list[str]()
+    jobs = asyncio.gather(
+        workers.run(may_end.wait, queues=("claim",)),
+        workers.run(lambda: ran.append("urgent"), queues=("claim", "pod"), lane=lane),
+        workers.run(lambda: ran.append("later"), queues=("pod",)),
+        workers.run(may_end.set),
+    )
+    await jobs
+
+    assert ran == ["urgent", "later"]
+
+
+async def test_caller_that_is_cancelled_just_as_its_job_may_start_frees_the_thread_and_the_queue() -> None:
+    workers, ran = Workers(), list[str]()
+
+    async def run_then_cancel() -> None:
+        await workers.run(lambda: None, queues=("claim",))
+        second.cancel()
+
+    for _ in range(5):
+        first = asyncio.ensure_future(run_then_cancel())
+        second = asyncio.ensure_future(workers.run(lambda: ran.append("cancelled"), queues=("claim",)))
+        await asyncio.wait((first, second))
+    async with asyncio.timeout(5):
+        await workers.run(lambda: ran.append("next"), queues=("claim",))
+
+    assert ran == ["next"]

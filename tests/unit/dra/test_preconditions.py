@@ -7,7 +7,9 @@ import errno
 import os
 import socket
 import sys
+import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path, PurePosixPath
 
 import pytest
@@ -15,9 +17,10 @@ import pytest
 from vgpu_daemon import run
 from vgpu_daemon.kernel.selinux_context import parse_context
 from vgpu_daemon.workers import Workers
-from vgpu_dra.preconditions import label_watch, policy
+from vgpu_dra.preconditions import label_watch, policy, selinux_child
 from vgpu_dra.preconditions.checks import Preconditions
 from vgpu_dra.preconditions.runtime import Runtime
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_state.layout import Layout
 from vgpu_state.mountinfo import parse_mountinfo
@@ -235,6 +238,23 @@ def test_start_labels_the_containers_own_partition(labeling: Host) -> None:
     labeling.preconditions.labels.ensure_partition(labeling.manager / PARTITION)
 
     assert labeling.unlabeled() == ["claims/c2", "claims/c2/claim.json"]
+
+
+def test_start_does_not_wait_for_the_probe_of_a_prepare_call(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    host.add(f"{PARTITION}/config/vgpu.config")
+    runtimes.permissive_selinux(host.proc, OWN)
+    labels, both_probing = host.preconditions.labels, threading.Barrier(2, timeout=PATIENCE_S)
+
+    def probe(*_: object) -> int:
+        both_probing.wait()
+        return selinux_child.ALLOWED
+
+    monkeypatch.setattr(labels, "_probe", probe)
+    with ThreadPoolExecutor() as threads:
+        prepare = threads.submit(labels.ensure_library)
+        labels.ensure_limits(host.manager / PARTITION)
+
+    assert (prepare.exception(), both_probing.broken) == (None, False)
 
 
 def test_start_is_rejected_if_the_limits_file_cannot_be_labeled(labeling: Host) -> None:

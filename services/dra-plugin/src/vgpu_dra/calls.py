@@ -9,7 +9,7 @@ from typing import TypeVar
 import structlog
 
 from vgpu_daemon.logs import RecentOperations
-from vgpu_daemon.workers import Workers
+from vgpu_daemon.workers import Lane, Workers
 from vgpu_dra.events.recorder import Recorder
 from vgpu_dra.metrics import Metrics
 from vgpu_state.errors import VgpuError
@@ -63,17 +63,18 @@ class Calls:
         self._recent.add({"operation": operation, **done, "outcome": outcome})
         return result
 
-    async def run_on_worker(
+    async def run_on_worker(  # noqa: PLR0913 - the last three are keyword-only
         self,
         operation: str,
         about: Mapping[str, object],
         work: Callable[[], _T],
         *,
         queues: Iterable[str],
+        lane: Lane = Lane.RETRIED,
         found: Callable[[_T], Mapping[str, object]] = lambda _: {},
     ) -> _T:
-        """Like `run`, for work that blocks. `queues` as for `Workers.run`."""
-        return await self.run(operation, about, lambda: self.workers.run(work, queues=queues), found=found)
+        """Like `run`, for work that blocks. `queues` and `lane` as for `Workers.run`."""
+        return await self.run(operation, about, lambda: self.workers.run(work, queues=queues, lane=lane), found=found)
 
 
 def _ms_since(started: float) -> float:

@@ -6,9 +6,11 @@ import asyncio
 import contextvars
 import threading
 from collections.abc import Callable, Iterable
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, field
+from enum import StrEnum
+from functools import partial
 from typing import TypeVar
 
 import structlog
@@ -22,50 +24,68 @@ _T = TypeVar("_T")
 THREADS = 4
 
 
-@dataclass(slots=True)
-class _Queue:
-    """The lock of one queue name. `users` counts the job that holds it and the jobs that wait for it."""
+class Lane(StrEnum):
+    """What waits for a job. Each lane has its own threads, so that work which is retried never delays work which is not."""
 
-    turn: asyncio.Lock = field(default_factory=asyncio.Lock)
-    users: int = 0
+    HOOK = "hook"  # an NRI hook: the runtime starts no other container meanwhile, and a late start fails for good
+    REGISTRATION = "registration"  # a CUDA process, which exits at its deadline
+    RETRIED = "worker"  # kubelet or a poll, which tries again
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class _Job:
+    lane: Lane
+    queues: frozenset[str]
+    may_start: asyncio.Event = field(default_factory=asyncio.Event)
 
 
 class Workers:
-    """A thread pool that runs at most four blocking jobs at a time, off the event loop."""
+    """A thread pool that runs at most four blocking jobs of each lane at a time, off the event loop."""
 
     def __init__(self) -> None:
-        self._executor = ThreadPoolExecutor(THREADS, thread_name_prefix="worker")
-        self._queues: dict[str, _Queue] = {}
+        self._executors = {lane: ThreadPoolExecutor(THREADS, thread_name_prefix=lane) for lane in Lane}
+        self._idle_threads = dict.fromkeys(Lane, THREADS)
+        self._busy_queues: set[str] = set()
+        self._waiting: list[_Job] = []  # hooks first, otherwise in the order of arrival
 
-    async def run(self, work: Callable[[], _T], *, queues: Iterable[str] = ()) -> _T:
+    async def run(self, work: Callable[[], _T], *, queues: Iterable[str] = (), lane: Lane = Lane.RETRIED) -> _T:
         """Runs `work` on a thread and returns its result. It must be idempotent: it keeps running if the caller is cancelled.
 
-        `queues` are names, such as the UID of a claim. Jobs that share a name run one at a time, and wait without a thread.
+        `queues` are names, such as the UID of a claim. Jobs that share a name run one at a time, whatever their lanes. A job
+        takes its thread and its queues in one step, so one that waits for a thread of its lane blocks no hook.
         """
-        with ExitStack() as turns:
-            for name in sorted(set(queues)):  # always in this order, so that two callers never wait for each other
-                await self._take_turn(name, turns)
-            job = self._executor.submit(contextvars.copy_context().run, work)
-            loop, end_turns = asyncio.get_running_loop(), turns.pop_all().close
+        job, running = _Job(lane, frozenset(queues)), None
+        position = sum(other.lane is Lane.HOOK for other in self._waiting) if lane is Lane.HOOK else len(self._waiting)
+        self._waiting.insert(position, job)
+        self._start_jobs()
         try:
-            return await asyncio.wrap_future(job)
+            await job.may_start.wait()
+            running = self._executors[lane].submit(contextvars.copy_context().run, work)
+            return await asyncio.wrap_future(running)
         finally:
-            if job.done():
-                end_turns()
+            if running is None or running.done():
+                self._end(job)
             else:  # the caller is cancelled, and the work still has its thread
-                job.add_done_callback(lambda _: _call_soon(loop, end_turns))
+                running.add_done_callback(partial(_call_soon, asyncio.get_running_loop(), partial(self._end, job)))
 
-    async def _take_turn(self, name: str, turns: ExitStack) -> None:
-        queue = self._queues.setdefault(name, _Queue())
-        queue.users += 1
-        turns.callback(self._leave, name)
-        await queue.turn.acquire()
-        turns.callback(queue.turn.release)
+    def _start_jobs(self) -> None:
+        reserved: set[str] = set()
+        for job in list(self._waiting):
+            if self._idle_threads[job.lane] and job.queues.isdisjoint(self._busy_queues) and job.queues.isdisjoint(reserved):
+                self._waiting.remove(job)
+                self._idle_threads[job.lane] -= 1
+                self._busy_queues |= job.queues
+                job.may_start.set()
+            elif job.lane is not Lane.RETRIED:
+                reserved |= job.queues  # else later jobs could take its queues in turns, until its deadline
 
-    def _leave(self, name: str) -> None:
-        self._queues[name].users -= 1
-        if not self._queues[name].users:
-            del self._queues[name]
+    def _end(self, job: _Job) -> None:
+        if job.may_start.is_set():
+            self._idle_threads[job.lane] += 1
+            self._busy_queues -= job.queues
+        else:
+            self._waiting.remove(job)
+        self._start_jobs()
 
 
 class BackgroundJob:
@@ -95,6 +115,6 @@ class BackgroundJob:
             _log.exception("background task failed", errand=self._name)
 
 
-def _call_soon(loop: asyncio.AbstractEventLoop, act: Callable[[], object]) -> None:
+def _call_soon(loop: asyncio.AbstractEventLoop, act: Callable[[], object], _: Future[_T]) -> None:
     with suppress(RuntimeError):  # the loop was closed while the job ran, so no caller is waiting
         loop.call_soon_threadsafe(act)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import json
 import os
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
@@ -16,6 +17,7 @@ from vgpu_dra.tree.spec_files import SpecFiles
 from vgpu_gpus.driver_files import NodePaths, find_node_files
 from vgpu_gpus.edits import Edits
 from vgpu_simulator.oci import cdi_apply
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.claims import Enforcement
 from vgpu_state.errors import StorageFailed
 from vgpu_testkit.dra.values import CLAIM, RECORD, TRAINER, WHOLE
@@ -49,6 +51,18 @@ def stored(node):
         path.stem.partition("_")[2]: [device["name"][:36] for device in json.loads(path.read_bytes())["devices"]]
         for path in node.cdi_dir.glob("*.json")
     }
+
+
+def test_check_of_a_current_claim_does_not_wait_for_the_write_of_another(node, specs, spec_of):
+    """The caller holds the claim's lock, for which the start of a container may be waiting."""
+    specs.write(FIRST, spec_of(FIRST))
+
+    with ThreadPoolExecutor() as threads, specs._lock:  # as by a write to a slow disk
+        new = threads.submit(specs.write, SECOND, spec_of(SECOND))
+        assert threads.submit(specs.write, FIRST, spec_of(FIRST)).result(PATIENCE_S) is False
+        assert not new.done()
+
+    assert (new.result(), stored(node)) == (True, {"shared.vgpu": [FIRST, SECOND]})
 
 
 def test_claims_of_one_kind_share_a_private_spec(node, specs, spec_of):

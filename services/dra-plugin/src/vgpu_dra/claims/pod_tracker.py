@@ -15,7 +15,7 @@ import structlog
 
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.kernel.procfs import Procfs
-from vgpu_daemon.workers import Workers
+from vgpu_daemon.workers import Lane, Workers
 from vgpu_dra.claims.lookup import ClaimSource
 from vgpu_dra.claims.policy.staleness import explain_stale
 from vgpu_dra.claims.prepared import PreparedClaims
@@ -34,7 +34,7 @@ _log = structlog.get_logger()
 
 POLL_S = 5.0
 REPEAT_S = 60.0  # for the Events of a stale claim
-FETCH_S = 1.0  # nri-plugin waits 1.5 s, and so do all new containers of the node
+FETCH_S = 1.0  # nri-plugin waits 1.5 s by default, and so do all new containers of the node
 _MAX_EVENT_PODS = 8
 
 
@@ -135,20 +135,21 @@ class PodTracker:
     async def _update(self, record: ClaimRecord, *, starting: PodRef | None = None) -> tuple[Collection[PodRef], str | None]:
         """Fetches the claim, and records and reports what it shows. Returns its pods, and why it is stale if it is."""
         claim, pods, problem = record.claim, tuple[PodRef, ...](), None
+        lane = Lane.RETRIED if starting is None else Lane.HOOK
         try:
             document = await self.source.fetch(claim)
-            allocation = await self.workers.run(partial(parse_allocation, document, expected_uid=claim.uid))
+            allocation = await self.workers.run(partial(parse_allocation, document, expected_uid=claim.uid), lane=lane)
         except PreconditionFailed as exc:  # it is deleted, replaced or deallocated
             _log.info("cannot read the pods of a claim", claim_uid=claim.uid, reason=str(exc))
         else:
             pods = reserved_pods(document)
             if explain_stale(record, allocation, pods) is not None:
-                pods = await self.workers.run(partial(self._joined, claim.uid, pods, starting))
+                pods = await self.workers.run(partial(self._joined, claim.uid, pods, starting), lane=lane)
                 problem = explain_stale(record, allocation, pods[:_MAX_EVENT_PODS])
             if (fields.controller(document) or {}).get("kind") == "Pod":
                 self._generated.add(claim.uid)
         note = partial(self.claims.note_allocation, record, pods, is_stale=problem is not None)
-        if await self.workers.run(note, queues=(claim.uid,)) and problem is not None:
+        if await self.workers.run(note, queues=(claim.uid,), lane=lane) and problem is not None:
             self.recorder.node(Reason.STALE_ALLOCATION, problem)
             for pod in pods[:_MAX_EVENT_PODS]:
                 self.recorder.pod(pod, Reason.STALE_ALLOCATION, problem)

@@ -11,6 +11,7 @@ from grpclib.const import Handler
 
 from vgpu_daemon import memory
 from vgpu_daemon.grpc.server import unary
+from vgpu_daemon.workers import Lane
 from vgpu_dra.calls import Calls
 from vgpu_dra.events.documents import Reason
 from vgpu_dra.partitions.confirmation import GrantConfirmer
@@ -77,7 +78,8 @@ class PartitionsService:
             outcome = await self._confirmation.confirm(facts)
             if self.allocations is not None:
                 await self.allocations.check_shares(facts.pod, create_check.claims_of(facts))
-            return outcome, await self._calls.workers.run(ensure, queues=(facts.pod.uid, *create_check.claims_of(facts)))
+            queues = (facts.pod.uid, *create_check.claims_of(facts))
+            return outcome, await self._calls.workers.run(ensure, queues=queues, lane=Lane.HOOK)
 
         try:
             _, answer = await self._calls.run("ensure", log_fields, confirm_and_ensure, found=_ensure_log_fields)
@@ -118,6 +120,7 @@ class PartitionsService:
                 log_fields,
                 lambda: self._record_start(request),
                 queues=self._state.queues_of(RuntimeId(request.runtime_id)) or (request.container.pod.uid,),
+                lane=Lane.HOOK,
                 found=lambda binding: {"pod_uid": binding.pod.uid, "container": binding.container},
             )
         except VgpuError as exc:
@@ -149,7 +152,9 @@ class PartitionsService:
             runtime_id = ids.parse_runtime_id(request.runtime_id)
             self._report_start_error(runtime_id, request.start_error)
             self._state.note_released(runtime_id)  # before waiting for a running EnsurePartition
-            await self._calls.workers.run(lambda: release_stage(runtime_id), queues=self._state.queues_of(runtime_id))
+            # nri-plugin retries a release, but the runtime starts no container until this hook has returned.
+            queues = self._state.queues_of(runtime_id)
+            await self._calls.workers.run(lambda: release_stage(runtime_id), queues=queues, lane=Lane.HOOK)
 
         await self._calls.run("release", log_fields, note_and_release)
         self._after_removal()
@@ -166,6 +171,7 @@ class PartitionsService:
                 wire.session(request.session), [wire.replayed(container) for container in containers]
             ),
             queues=(),
+            lane=Lane.REGISTRATION,  # it records missed starts, for which those containers' processes wait
             found=lambda comparison: {
                 "unbound": list(comparison.unbound),
                 "drifted": list(comparison.drifted),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from vgpu_daemon.workers import Lane
 from vgpu_dra.calls import Calls
 from vgpu_dra.partitions.operations import Partitions
 from vgpu_dra.partitions.registration import EagerBindings
@@ -32,6 +33,7 @@ class RegistrationsService(registrations.RegistrationsBase):
             {"claim_uid": uid, "partition": partition, "container_id": runtime_id},
             lambda: self._partitions.record_pids(uid, partition, runtime_id, gpu_users=self._gpu_users()),
             queues=(uid, *self._partitions.queues_of(runtime_id)),
+            lane=Lane.REGISTRATION,
             found=lambda changed: {"changed": changed},
         )
         return registrations.RecordPidsResponse(changed=changed)
@@ -50,6 +52,7 @@ class RegistrationsService(registrations.RegistrationsBase):
             },
             lambda: self._bindings.bind(register_uuid, registrant),
             queues=self._bindings.queues_of(register_uuid, registrant),
+            lane=Lane.REGISTRATION,
             found=lambda bound: {"claim_uid": bound[0], "partition": bound[1]},
         )
         return registrations.BindPartitionResponse(claim_uid=uid, partition=name)

@@ -10,7 +10,7 @@ from vgpu_daemon.run import StartFailed
 from vgpu_daemon.sockets import OUR_GROUP
 from vgpu_dra.open_sockets import InheritableSockets
 
-DRAIN_S = 2.0  # for calls that still run; none takes longer
+DRAIN_S = 2.0  # for calls that still run; the client repeats a longer one with the next dra-plugin
 
 # Twice the size of nri-plugin's messages. An older nri-plugin sends all containers with all their mounts in one message.
 _NRI_MESSAGE_BYTES = 16 << 20

@@ -141,12 +141,12 @@ class TenantLabels:
         doubtful = _unshared_labels(protections)
         if not doubtful:
             return
-        with self._lock:
-            # Success is not cached: `setenforce 1` must stop the very next container.
-            status = self._probe(own, {path: protections[path] for path in doubtful})
-            if status in _HARMLESS:
-                return
-            fault = self._explain(status, doubtful, relabeling)
+        # Success is not cached: `setenforce 1` must stop the very next container.
+        status = self._probe(own, {path: protections[path] for path in doubtful})
+        if status in _HARMLESS:
+            return
+        fault = self._explain(status, doubtful, relabeling)
+        with self._lock:  # not during the probe, or the start of a container would wait for the probes of Prepare calls
             self._denial = (doubtful, self._clock() + _RETRY_S, fault)
         raise PreconditionFailed(fault)
 

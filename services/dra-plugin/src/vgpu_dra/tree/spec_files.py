@@ -78,17 +78,25 @@ class SpecFiles:
 
     def _share(self, uid: ClaimUid, parts: Mapping[str, SharedSpec]) -> bool:
         """Makes `parts` the claim's only devices in the shared specs."""
+        # The start of a container may be waiting for this claim's lock, so a mere check does not wait for other claims' writes.
+        if self._lock.locked() and uid not in self._removed and not self._outdated(uid, parts):
+            return False
         with self._lock:
             self._removed.discard(uid)
-            # Removals come first, so that no device is ever defined twice.
-            due = {name: spec.without({uid}) for name, spec in self._shared.items() if uid in spec.devices and name not in parts}
-            for name, part in parts.items():
-                if (spec := self._shared[name].updated(part)) != self._shared[name] or self._read(name) != spec.encode():
-                    due[name] = spec
+            due = self._outdated(uid, parts)
             for name, spec in due.items():
                 self._store(name, spec)
             self._purge()
             return bool(due)
+
+    def _outdated(self, uid: ClaimUid, parts: Mapping[str, SharedSpec]) -> dict[str, SharedSpec]:
+        """Returns the new content of each shared spec that must be written, by name."""
+        # Removals come first, so that no device is ever defined twice.
+        due = {name: spec.without({uid}) for name, spec in self._shared.items() if uid in spec.devices and name not in parts}
+        for name, part in parts.items():
+            if (spec := self._shared[name].updated(part)) != self._shared[name] or self._read(name) != spec.encode():
+                due[name] = spec
+        return due
 
     def _read(self, name: str) -> bytes:
         """Reads a shared spec. A missing or unreadable one is returned as empty, so that it is rewritten and blocks no claim."""

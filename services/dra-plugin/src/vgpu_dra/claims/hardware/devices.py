@@ -54,7 +54,7 @@ class DeviceSetup:
     def queues_for(self, uid: ClaimUid, allocation: Allocation | None = None) -> tuple[str, ...]:
         """Returns the worker queue for a call that may wait for gpu-setup or MPS, else (). Unprepare passes no `allocation`.
 
-        There are fewer of these queues than threads, so that a slow or hung GPU never delays the containers of shares.
+        There are fewer of these queues than threads, so that a slow or hung GPU never delays the Prepare of a share.
         """
         if allocation is not None:
             has_mig = self._setup is not None and any(memory_slices(result.device) for result in allocation.results)
