@@ -23,6 +23,7 @@ from vgpu_gpus.driver.root import LIBRARY_SEARCH, LOADER_CACHE, NVML, DriverRoot
 from vgpu_gpus.driver.toolkit import DEFAULT_TOOLKIT, ToolkitSettings, find_toolkit
 from vgpu_gpus.edits import LIBRARY_DIRS, DeviceNode, NodeFiles
 from vgpu_gpus.inventory import Gpu, Inventory, MigDevice
+from vgpu_state.objects.driver_faults import DriverFault
 
 _NEEDED_NODES = ("nvidiactl", "nvidia-uvm")
 _CONTROL = (*_NEEDED_NODES, "nvidia-uvm-tools")  # the last one is for profilers
@@ -115,9 +116,10 @@ def why_cuda_fails(version: str, paths: NodePaths, *, root_at: Callable[[Path], 
     root = root_at(paths.driver_root)
     if all(root.find_library(f"{name}.{version}") for name in _NEEDED_LIBRARIES):
         return None
+    fault = DriverFault.MISMATCH if root.find_library("libcuda.so.1") else DriverFault.MISSING
     return (
         f"the driver's libraries of version {version} are not under {paths.driver_root} (--driver-root); NVML still reports "
-        f"{version}: was the driver upgraded without a restart?"
+        f"{version}: {fault.message}"
     )
 
 

@@ -11,6 +11,7 @@ from vgpu_state import container_abi, driver
 from vgpu_state.claims import DeviceKind, PreparedHotplug, PreparedMig, PreparedResult
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_state.ids import ClaimUid, DeviceName, GpuUuid, MigUuid
+from vgpu_state.objects.driver_faults import DriverFault
 
 _SHARE_PREFIX = "vgpu-"
 WHOLE_CORES_PERCENT = 100
@@ -129,7 +130,8 @@ class Inventory:
     `unreadable` has a sentence for each GPU that NVML counts but cannot describe, and for each MIG device that is left out.
     `lost` names those of `gpus` that cannot be reached now: their values are the ones that were read last. `process_view` is what
     the driver reports to a container about its processes. `cuda_version` is None if NVML does not report it. `driver_limited` are
-    the GPUs on which dra-plugin has the driver enforce memory limits.
+    the GPUs on which dra-plugin has the driver enforce memory limits. `driver_fault` is set if the GPUs are lost only
+    because of the driver's files.
     """
 
     gpus: tuple[Gpu, ...]
@@ -139,6 +141,7 @@ class Inventory:
     lost: frozenset[GpuUuid] = frozenset()
     process_view: ProcessView = ProcessView.OWN_PIDS
     driver_limited: frozenset[GpuUuid] = frozenset()
+    driver_fault: DriverFault | None = None
 
     def with_lost_gpus(self, known: Inventory) -> Inventory:
         """Returns this inventory plus the GPUs of `known` that are missing from it, marked as lost.
@@ -163,9 +166,9 @@ class Inventory:
             driver_limited=self.driver_limited.union(known.driver_limited if known.driver_version == self.driver_version else ()),
         )
 
-    def all_lost(self) -> Inventory:
+    def all_lost(self, driver_fault: DriverFault | None = None) -> Inventory:
         """The same inventory with every GPU lost."""
-        return replace(self, lost=frozenset(gpu.uuid for gpu in self.gpus))
+        return replace(self, lost=frozenset(gpu.uuid for gpu in self.gpus), driver_fault=driver_fault)
 
     def devices(self) -> dict[DeviceName, Device]:
         """Returns every device that the GPUs can be used as, by name. Not all of them are published."""
@@ -258,6 +261,8 @@ class Inventory:
             NotReady: a GPU is lost. It may come back, with another index or another driver's libraries.
         """
         for result in needing_gpus(tuple(results), unavailable=self.lost):
+            if self.driver_fault:
+                raise NotReady(f"{who}: {self.driver_fault.message}")
             if result.gpu_uuid in self.lost:
                 raise NotReady(
                     f"{who}: GPU {result.gpu_uuid} of request {result.request} is lost: NVML cannot reach it now; "

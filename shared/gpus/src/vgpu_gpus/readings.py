@@ -7,10 +7,20 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from vgpu_gpus.inventory import Inventory
+from vgpu_state.errors import NotReady
 from vgpu_state.ids import GpuUuid
+from vgpu_state.objects.driver_faults import DriverFault
 
 NO_RECOVERY = 0
 """NVML_GPU_RECOVERY_ACTION_NONE: the driver requests no recovery."""
+
+
+class DriverUnusable(NotReady):
+    """Raised when a poll fails because of the driver's files, which says nothing about the GPUs."""
+
+    def __init__(self, fault: DriverFault, message: str) -> None:
+        super().__init__(message)
+        self.fault = fault
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,7 +13,7 @@ from vgpu_daemon.faults import Fault
 from vgpu_daemon.waiting import is_set_within
 from vgpu_gpus.inventory import Inventory
 from vgpu_gpus.owners import Owner, Owners
-from vgpu_gpus.readings import GpuSnapshot
+from vgpu_gpus.readings import DriverUnusable, GpuSnapshot
 from vgpu_state.errors import NotReady
 from vgpu_state.ids import GpuUuid
 
@@ -33,7 +33,7 @@ class PollObserver(Protocol):
         """Handles a successful poll. Each GPU that responded has a reading."""
 
     def unreachable(self, reason: str) -> None:
-        """Handles a failed poll: there is no driver, or no GPU responds."""
+        """Handles a failed poll: there is no driver, or no GPU responds. `reason` can be the message of a `DriverFault`."""
 
     def unanswered(self) -> None:
         """Handles a poll that has timed out and is still running."""
@@ -119,9 +119,10 @@ class InventoryCache:
             look = waiting.result()
         except (NotReady, OSError) as exc:  # an I/O error under the driver root must not end the process
             self._report_fault(str(exc))
+            fault = exc.fault if isinstance(exc, DriverUnusable) else None
             if self.cached_inventory is not None:
-                self.become(self.cached_inventory.all_lost())
-            self._watcher.unreachable(str(exc))
+                self.become(self.cached_inventory.all_lost(fault))
+            self._watcher.unreachable(fault.message if fault else str(exc))
             return
         if look.shortfall:
             self._report_fault(look.shortfall)

@@ -131,17 +131,19 @@ class Node:
 
         MIG instances and time slices do not survive that.
         """
-        libraries = self.nvml_library.parent
-        for file in libraries.glob("lib*"):
-            if file != self.nvml_state.with_suffix(".unloaded"):
-                file.unlink()
-        _install_driver(libraries, native, version)
+        self.replace_driver_files(version, native=native)
         state = json.loads(self.nvml_state.with_suffix(".unloaded").read_text())
         state.update(driver_version=version, faults=[], events=[])
         for gpu in state["gpus"]:
             mig.reset(gpu, proc_root=self.proc_root, dev_root=self.dev_root)
         _publish(self, state)
         _make_device_nodes(self.dev_root, [gpu["minor"] for gpu in state["gpus"]])
+
+    def replace_driver_files(self, version: str, *, native: Path) -> None:
+        """Installs the libraries of this version and leaves the kernel module as it is, as an upgrade of the packages does."""
+        for file in self.nvml_library.parent.glob("lib*.so*"):
+            file.unlink()
+        _install_driver(self.nvml_library.parent, native, version)
 
     def heal(self) -> None:
         """Ends every fault and forgets the events, so that a process started later does not hear of them."""

@@ -18,6 +18,7 @@ from vgpu_kube.allocation import Allocation
 from vgpu_state.claims import Binding, ClaimRecord, ClaimRef, ClaimState
 from vgpu_state.errors import NotReady, PreconditionFailed, StorageFailed, Superseded
 from vgpu_state.ids import ClaimUid, DeviceName
+from vgpu_state.objects.driver_faults import DriverFault
 from vgpu_testkit.dra.tree import ALLOCATION, DraTree, allocated
 from vgpu_testkit.dra.values import BINDING, CLAIM, CLAIM_UID, INVENTORY, PARTITION, POD, RUNTIME_ID, WHOLE, h100
 from vgpu_testkit.messages import Mentions
@@ -334,16 +335,20 @@ def test_unprepare_waits_a_minute_for_each_container_that_a_prepare_has_come_bet
         node.claims.unprepare(CLAIM_UID)
 
 
-def test_missing_driver_libraries_fail_prepare_without_a_trace(node: DraTree) -> None:
+@pytest.mark.parametrize("fault", DriverFault)
+def test_missing_driver_libraries_fail_prepare_without_a_trace(node: DraTree, fault: DriverFault) -> None:
     library = node.root / "driver/usr/lib64/libcuda.so.550.90.07"
     library.rename(library.with_name("libcuda.so.570.00"))
+    library.with_name("libcuda.so.1").unlink(missing_ok=True)
+    if fault is DriverFault.MISMATCH:
+        library.with_name("libcuda.so.1").symlink_to("libcuda.so.570.00")
 
     with pytest.raises(PreconditionFailed) as rejection:
         prepare(node)
 
     assert str(rejection.value) == (
         f"{WHO}: the driver's libraries of version 550.90.07 are not under {node.root}/driver (--driver-root); NVML still "
-        "reports 550.90.07: was the driver upgraded without a restart?"
+        f"reports 550.90.07: {fault.message}"
     )
     assert node.files() == []
 

@@ -262,8 +262,8 @@ def test_another_exit_is_not_taken_for_the_stop(scene, at, code, reason):
     scene.crashes(at=at, code=code, reason=reason)
     scene.event(STOPPED, 600)
 
-    assert [line.partition(";")[0] for line in scene.tenant.why("web")[:2]] == [
-        "container main is waiting: CrashLoopBackOff",
-        f"container main exited with code {code}",
-    ]
+    waiting, out_of_memory = "container main is waiting: CrashLoopBackOff", Mentions("main memory", "OOMKilled")
+    assert [line.partition(";")[0] for line in scene.tenant.why("web")[:2]] == (
+        [out_of_memory, waiting] if reason == "OOMKilled" else [waiting, f"container main exited with code {code}"]
+    )
     assert "killed" not in "".join(scene.tenant.why("web"))

@@ -22,6 +22,7 @@ from vgpu_gpus.readings import NO_RECOVERY, GpuSnapshot, Reading
 from vgpu_gpus.xid_catalogue import REMEDIES, Remedy
 from vgpu_gpus.xids import BLOCKING_CLASSES, XidClass
 from vgpu_state.ids import GpuUuid, MigUuid
+from vgpu_state.objects.driver_faults import DriverFault
 
 CLEAN_POLLS = 3
 _MOST_DOUBLINGS = 7
@@ -72,9 +73,10 @@ def after_poll(node: NodeHealth, look: GpuSnapshot, *, looks_beyond_xids: bool =
     return replace(_with(lost(node, missing), answered), migs=migs)
 
 
-def lost(node: NodeHealth, uuids: Collection[GpuUuid]) -> NodeHealth:
-    """Returns the health with these GPUs marked as lost: they were not found, or NVML reported them lost."""
-    return _with(node, {uuid: _lost(node.gpus.get(uuid, DeviceHealth()), is_silent=False) for uuid in uuids})
+def lost(node: NodeHealth, uuids: Collection[GpuUuid], driver_fault: DriverFault | None = None) -> NodeHealth:
+    """Returns the health with these GPUs marked as lost: they were not found, NVML reported them lost, or it is unusable."""
+    gpus = {uuid: node.gpus.get(uuid, DeviceHealth()) for uuid in uuids}
+    return _with(node, {uuid: _lost(gpu, is_silent=False, driver_fault=driver_fault) for uuid, gpu in gpus.items()})
 
 
 def after_timeout(node: NodeHealth) -> NodeHealth:
@@ -163,6 +165,7 @@ def _after_poll(device: DeviceHealth, reading: Reading, *, looks_beyond_xids: bo
         recovery_action=device.recovery_action if action == NO_RECOVERY and not is_healed else action,
         excused_action=excused,
         is_lost=device.is_lost and answered < CLEAN_POLLS,
+        driver_fault=device.driver_fault if answered < CLEAN_POLLS else None,
         is_unmonitored=device.is_unmonitored,
         uncorrected_errors=device.uncorrected_errors if reading.uncorrected_errors is None else reading.uncorrected_errors,
         recoveries=_recoveries(device, clean, is_healed=is_healed),
@@ -219,8 +222,8 @@ def _recoveries(device: DeviceHealth, clean: int, *, is_healed: bool) -> int:
     return 0 if clean >= MOST_CLEAN_POLLS else device.recoveries
 
 
-def _lost(gpu: DeviceHealth, *, is_silent: bool) -> DeviceHealth:
-    return replace(gpu, is_lost=True, is_silent=is_silent, clean_polls=0, answered_polls=0)
+def _lost(gpu: DeviceHealth, *, is_silent: bool, driver_fault: DriverFault | None = None) -> DeviceHealth:
+    return replace(gpu, is_lost=True, driver_fault=driver_fault, is_silent=is_silent, clean_polls=0, answered_polls=0)
 
 
 def _with(node: NodeHealth, changed: Mapping[GpuUuid, DeviceHealth]) -> NodeHealth:

@@ -3,10 +3,10 @@
 Shape: a JSON object {schema, boot_id, driver_load, gpus: {uuid: device}, migs: {uuid: device}}, where a device is {critical_xid,
 benign_xid, needs_reset, has_ecc_error, recovery_action, excused_action, is_lost, is_unmonitored, uncorrected_errors, recoveries}.
 A value that is not known is null. Poll counters are not stored: each process counts its own. With gpu-setup, the object also has
-counted_until_us.
+counted_until_us. A device has driver_fault only while that applies.
 
-Earlier versions do not write driver_load, migs, needs_reset, excused_action, recoveries and counted_until_us, and ignore them
-when reading. So each of these has a default here.
+Earlier versions do not write driver_load, migs, needs_reset, excused_action, recoveries, driver_fault and counted_until_us, and
+ignore them when reading. So each of these has a default here.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from vgpu_gpus.health.values import DeviceHealth, NodeHealth
 from vgpu_gpus.readings import NO_RECOVERY
 from vgpu_state import ids, jsonshape
 from vgpu_state.errors import VgpuError
+from vgpu_state.objects import driver_faults
 
 SCHEMA = 1
 MAX_BYTES = 1 << 20
@@ -79,6 +80,7 @@ def _encode_device(device: DeviceHealth) -> dict[str, Any]:
         "is_unmonitored": device.is_unmonitored,
         "uncorrected_errors": device.uncorrected_errors,
         "recoveries": device.recoveries,
+        **({"driver_fault": device.driver_fault} if device.driver_fault else {}),
     }
 
 
@@ -95,6 +97,7 @@ def _decode_device(stored: Mapping[str, Any]) -> DeviceHealth:
         is_unmonitored=jsonshape.flag(doc, "is_unmonitored"),
         uncorrected_errors=_required_whole_or_none(doc, "uncorrected_errors"),
         recoveries=jsonshape.whole(doc, "recoveries"),
+        driver_fault=driver_faults.find_by_value(doc.get("driver_fault")),
     )
 
 

@@ -28,6 +28,7 @@ from vgpu_gpus.setup.file import StatusFile
 from vgpu_gpus.xids import XidClass, XidRules
 from vgpu_state.errors import VgpuError
 from vgpu_state.ids import GpuUuid, MigUuid
+from vgpu_state.objects import driver_faults
 
 _log = structlog.get_logger()
 
@@ -170,7 +171,7 @@ class HealthMonitor:
     def unreachable(self, reason: str) -> None:
         self._last_snapshot = None
         self._polled_at_s = self._clock()
-        self._update(diagnosis.lost(self._node, self._node.gpus.keys()))
+        self._update(diagnosis.lost(self._node, self._node.gpus.keys(), driver_faults.find_in_message(reason)))
 
     def unanswered(self) -> None:
         self._last_snapshot = None

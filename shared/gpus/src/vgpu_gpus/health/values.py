@@ -14,8 +14,10 @@ from vgpu_gpus.readings import NO_RECOVERY
 from vgpu_gpus.xid_catalogue import REMEDIES
 from vgpu_gpus.xids import XidClass
 from vgpu_state.ids import GpuUuid, MigUuid
+from vgpu_state.objects.driver_faults import DriverFault
 
 _UNCORRECTABLE = "uncorrectable"
+_LOST = "the GPU is lost: NVML cannot find it, or it is not responding"
 # Source: nvml.h, nvmlDeviceGpuRecoveryAction_t.
 _ACTIONS = {
     1: "gpu-reset",
@@ -51,7 +53,8 @@ class DeviceHealth:
     `critical_xid` and `benign_xid` are the worst of their kind since the device was last clean. Others are not kept: each would
     cost a write to the disk. `needs_reset`: the critical XID requires a reset. `excused_action` is a recovery action that does
     not count, because a silenced XID caused it. `uncorrected_errors` is the last count that was read. `recoveries` counts how
-    often the device has recovered from an error. `is_silent`: NVML hangs, so nothing is known.
+    often the device has recovered from an error. `is_silent`: NVML hangs, so nothing is known. `driver_fault` is set
+    if the GPU is lost only because of the driver's files.
 
     The last six fields are not stored, and start from their defaults in each process. `heard` has the error classes since the
     last poll. `clean_polls`, `answered_polls` and `quiet_polls` count consecutive polls without an error that counts, with a
@@ -69,6 +72,7 @@ class DeviceHealth:
     is_unmonitored: bool = False
     uncorrected_errors: int | None = None
     recoveries: int = 0
+    driver_fault: DriverFault | None = None
     is_silent: bool = False
     heard: frozenset[XidClass] = frozenset()
     clean_polls: int = 0
@@ -83,7 +87,7 @@ class DeviceHealth:
         candidates = [
             (self.critical_xid is not None, Taint(key=taints.XID, value=str(self.critical_xid), effect=TaintEffect.NO_SCHEDULE)),
             (self.has_ecc_error, Taint(key=taints.ECC, value=_UNCORRECTABLE, effect=TaintEffect.NO_SCHEDULE)),
-            (self.is_lost, Taint(key=taints.LOST, value="", effect=TaintEffect.NO_SCHEDULE)),
+            (self.is_lost, Taint(key=taints.LOST, value=str(self.driver_fault or ""), effect=TaintEffect.NO_SCHEDULE)),
             (
                 self.recovery_action != NO_RECOVERY,
                 Taint(key=taints.RECOVERY, value=_action(self.recovery_action), effect=TaintEffect.NO_SCHEDULE),
@@ -111,7 +115,7 @@ class DeviceHealth:
         remedy_clause = f", which requires a {remedy.value}" if self.needs_reset and remedy else ""
         candidates = [
             (self.is_silent, "NVML is not responding"),
-            (self.is_lost and not self.is_silent, "the GPU is lost: NVML cannot find it, or it is not responding"),
+            (self.is_lost and not self.is_silent, self.driver_fault.message if self.driver_fault else _LOST),
             (self.critical_xid is not None, f"XID {self.critical_xid} was reported{remedy_clause}"),
             (self.has_ecc_error, "an uncorrectable memory error was reported"),
             (self.recovery_action != NO_RECOVERY, f"the driver requests recovery: {_action(self.recovery_action)}"),

@@ -19,7 +19,9 @@ import pynvml
 import structlog
 
 from vgpu_gpus.driver_files import find_nvml, why_no_driver
+from vgpu_gpus.readings import DriverUnusable
 from vgpu_state.errors import NotReady
+from vgpu_state.objects.driver_faults import DriverFault
 
 _log = structlog.get_logger()
 _T = TypeVar("_T")
@@ -53,6 +55,13 @@ def ends_session(error: pynvml.NVMLError) -> bool:
 def is_lost(error: pynvml.NVMLError) -> bool:
     """Whether the error reports that the GPU or the driver is unusable, whichever call returned it."""
     return error.value in _LOST
+
+
+def not_ready(error: pynvml.NVMLError) -> NotReady:
+    """Translates an error that concerns all GPUs."""
+    if error.value == pynvml.NVML_ERROR_LIB_RM_VERSION_MISMATCH:
+        return DriverUnusable(DriverFault.MISMATCH, f"NVML error: {error}; {DriverFault.MISMATCH.message}")
+    return NotReady(f"NVML error: {error}")
 
 
 def is_unavailable(error: pynvml.NVMLError) -> bool:
@@ -179,7 +188,7 @@ class NvmlLibrary:
     def _load(self) -> None:
         link = find_nvml(self._driver_root)
         if link is None:
-            raise NotReady(why_no_driver(self._driver_root))
+            raise DriverUnusable(DriverFault.MISSING, why_no_driver(self._driver_root))
         path = link.resolve()
         self._file = _identity(path)
         if path == self._path:

@@ -10,7 +10,7 @@ import pynvml
 
 from vgpu_gpus.inventory import Gpu, GpuAttributes, Inventory
 from vgpu_gpus.nvml import fabric, health, mig, pci
-from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, query_optional, text
+from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, not_ready, query_optional, text
 from vgpu_gpus.nvml.search import GpuSearch
 from vgpu_gpus.nvml.topology import NvlinkGroups
 from vgpu_gpus.owners import Owner, Owners
@@ -102,7 +102,7 @@ class NvmlReader:
         except pynvml.NVMLError as exc:
             if ends_session(exc):
                 self._library.close()
-            raise NotReady(f"NVML error: {exc}") from exc
+            raise not_ready(exc) from exc
         return snapshot
 
     def _search_if_missing(self, snapshot: GpuSnapshot) -> None:

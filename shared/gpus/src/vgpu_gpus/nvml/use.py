@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import pynvml
 
 from vgpu_gpus.nvml import health, mig, pci
-from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, query_optional, text
+from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, not_ready, query_optional, text
 from vgpu_gpus.nvml.samples import read_samples
 from vgpu_gpus.setup.file import StatusFile
 from vgpu_gpus.use import GpuMemory, GpuSample, MigSample, ProcessUsage
@@ -61,7 +61,7 @@ class UsageReader:
         except pynvml.NVMLError as exc:
             if ends_session(exc):
                 self._library.close()
-            raise NotReady(f"NVML error: {exc}") from exc
+            raise not_ready(exc) from exc
         self._most_gpus = max(self._most_gpus, len(gpus))
         is_complete = not failures and len(gpus) == self._most_gpus
         self._incomplete_polls = 0 if is_complete else self._incomplete_polls + 1

@@ -14,6 +14,7 @@ from vgpu_kube.documents import Document
 from vgpu_kube.extension import REASON_SHRINK_PENDING
 from vgpu_kube.fields import claim_names
 from vgpu_kubectl.model.objects.conditions import changed_at, find_condition, is_true
+from vgpu_kubectl.model.objects.containers import explain_containers
 
 STALE_ALLOCATION = "VgpuStaleAllocation"
 _MAX_LISTED = 3
@@ -41,24 +42,14 @@ _MEANINGS = {
 }
 _IMMEDIATELY = timedelta(seconds=1)  # the resolution of a container's timestamps
 _REGISTRATION = "; if that was at its first CUDA call, see its log or registry's log"
-_NORMAL = ("ContainerCreating", "PodInitializing")
 
 
 def container_problems(pod: Document, *, guess: str = _REGISTRATION) -> Iterator[str]:
-    """Yields a sentence for each container that waits for a reason, or has exited with an error and not recovered.
+    """Yields the sentences of `explain_containers` for a pod that has not terminated.
 
     `guess` follows the exit code 1. A caller that knows the cause passes "".
     """
-    for container in fields.container_statuses(pod):
-        waiting = fields.mapping(container, "state", "waiting")
-        earlier = None if container.get("ready") else fields.mapping(container, "lastState", "terminated")
-        ended = fields.mapping(container, "state", "terminated") or earlier or {}
-        if waiting.get("reason") and waiting["reason"] not in _NORMAL:
-            yield f"container {container['name']} is waiting: {waiting['reason']}: {waiting.get('message', '')}".removesuffix(
-                ": "
-            )
-        if ended.get("exitCode"):
-            yield f"container {container['name']} exited with code {ended['exitCode']}{guess if ended['exitCode'] == 1 else ''}"
+    yield from explain_containers(pod, lambda _container, code: guess if code == 1 else "")
 
 
 def current_events(pod: Document, events: Iterable[Document]) -> Iterator[Document]:

@@ -7,16 +7,22 @@ from collections.abc import Iterable, Iterator
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
-from vgpu_kubectl.model.documents import gpu_number
+from vgpu_kubectl.model.documents import format_taint, gpu_number
+from vgpu_kubectl.model.objects.containers import advise_on_broken_gpu, advise_on_driver
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_state import driver
+from vgpu_state.objects import driver_faults
 
 GpuLocation = tuple[str, int | None]
 """A node, and the number of a GPU."""
 
 REFERENCE = "name the claim in resources.claims of a container, or remove it from the pod"
-REPLACE_GPU = "delete the pod so that its replacement gets another GPU: docs/operate/gpu-health.md"
+REPLACE_GPU = (
+    "if a pod's program fails or hangs, delete the pod, which stops all its containers; its replacement starts when a healthy "
+    "GPU has room: docs/operate/gpu-health.md"
+)
 _LOST = f"{driver.NAME}/gpu-lost"
+_HEALTH_TAINTS = (_LOST, f"{driver.NAME}/xid", f"{driver.NAME}/ecc", f"{driver.NAME}/recovery-action")
 
 
 def explain_unusable(pod: Document, claims: Iterable[Document], lost: set[GpuLocation]) -> Iterator[str]:
@@ -28,6 +34,30 @@ def explain_unusable(pod: Document, claims: Iterable[Document], lost: set[GpuLoc
             yield f"its ResourceClaim {name} holds a GPU, but no container references it; {REFERENCE}"
         for node, number in sorted(places & lost):
             yield f"GPU {number} of its ResourceClaim {name} is lost on {node}; {REPLACE_GPU}"
+
+
+def explain_health_taints(pod: Document, claims: Iterable[Document], slices: Iterable[Document]) -> Iterator[str]:
+    """Yields a message for each of the pod's devices with a health taint, for a pod whose status lacks their health."""
+    taints = {
+        (resource_slice["spec"].get("nodeName", ""), device["name"]): blocking
+        for resource_slice in slices
+        for device in resource_slice["spec"].get("devices") or ()
+        if (blocking := list(filter(_is_health_taint, device.get("taints") or ())))
+    }
+    for claim in claims:
+        for node, device in sorted(taints.keys() & {(result["pool"], result["device"]) for result in allocation_results(claim)}):
+            subject = f"GPU {gpu_number(device)} of its ResourceClaim {claim['metadata'].get('name', '')}"
+            if fault := next(filter(None, map(driver_fault_of, taints[node, device])), None):
+                yield f"{subject} is unavailable on {node}: {advise_on_driver(pod, fault)}"
+            else:
+                is_lost = any(taint["key"] == _LOST for taint in taints[node, device])
+                state = "lost" if is_lost else f"unhealthy ({', '.join(map(format_taint, taints[node, device]))})"
+                yield f"{subject} is {state} on {node}; {advise_on_broken_gpu(pod)}"
+
+
+def driver_fault_of(taint: Document) -> driver_faults.DriverFault | None:
+    """Returns the fault of the node's NVIDIA driver that the taint reports."""
+    return driver_faults.find_by_value(taint.get("value")) if taint["key"] == _LOST else None
 
 
 def containers_by_claim(pod: Document) -> dict[str, list[str]]:
@@ -52,9 +82,14 @@ def allocated_gpus(claim: Document) -> set[GpuLocation]:
 
 
 def lost_gpus(slices: Iterable[Document]) -> set[GpuLocation]:
+    """Returns the lost GPUs, without those that only a fault of the driver's files makes unavailable."""
     return {
         (resource_slice["spec"].get("nodeName", ""), gpu_number(device["name"]))
         for resource_slice in slices
         for device in resource_slice["spec"].get("devices") or ()
-        if any(taint["key"] == _LOST for taint in device.get("taints") or ())
+        if any(taint["key"] == _LOST and not driver_fault_of(taint) for taint in device.get("taints") or ())
     }
+
+
+def _is_health_taint(taint: Document) -> bool:
+    return taint["key"] in _HEALTH_TAINTS and taint.get("effect") != "None"

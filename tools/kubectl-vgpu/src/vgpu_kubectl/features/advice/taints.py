@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from vgpu_kubectl.model.devices import taint_rules
+from vgpu_state.objects import driver_faults
 
 _TAINT_ADVICE = {
     "limits-not-kept": "the node cannot enforce limits; its Event VgpuLimitsNotKept and dra-plugin's log have the reason: "
@@ -17,9 +18,12 @@ _TAINT_ADVICE = {
     "`nvidia-smi mig -lgi`: docs/operate/mig.md",
     taint_rules.KIND: "delete the rule when the maintenance is finished: docs/operate/gpu-health.md#drain-a-gpu",
 }
-_UNHEALTHY_ADVICE = "reset or replace the GPU: docs/operate/gpu-health.md"
+_UNHEALTHY_ADVICE = "reset or replace the GPU, which stops the pods on it: docs/operate/gpu-health.md"
 
 
 def advice_for(taint: str) -> str:
     """Returns the remedy for a taint, as `Gpu.taints` has it."""
-    return _TAINT_ADVICE.get(taint.partition(" ")[0], _UNHEALTHY_ADVICE)
+    key, _, value = taint.partition(" ")
+    if key == "gpu-lost" and (fault := driver_faults.find_by_value(value)):
+        return fault.message
+    return _TAINT_ADVICE.get(key, _UNHEALTHY_ADVICE)

@@ -19,9 +19,11 @@ from vgpu_kubectl.model import usability
 from vgpu_kubectl.model.cluster import DevicePluginNode, read_cluster
 from vgpu_kubectl.model.events import current_events, latest_warnings, since_registration
 from vgpu_kubectl.model.objects import plugin_resources
+from vgpu_kubectl.model.objects.containers import explain_health
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed
+from vgpu_state.objects import driver_faults
 
 
 def needs_driver(pod: Document, claims: Sequence[Document]) -> bool:
@@ -39,7 +41,8 @@ class NodeFaults:
     def explain_running(self, pod: Document, claims: Sequence[Document]) -> list[str]:
         """Explains a pod that runs without errors, but may be unable to use its GPUs."""
         running = f"it is not pending: it is running on {self._node}"
-        faults = [*self._explain_gpus(pod, claims), *self._driver_of(pod, claims).faults]
+        gpus = self._explain_gpus(pod, claims)
+        faults = [*gpus, *_without_repeats(self._driver_of(pod, claims).faults, gpus)]
         removed = [resource for resource in plugin_resources.held(pod) if self._has_lost(resource)]
         return [*self._explain_disk(claims), running, *faults, *self._explain_removed_plugins(removed)]
 
@@ -53,7 +56,8 @@ class NodeFaults:
         warnings = latest_warnings(since_registration(current, plugin.ready_since))
         faults = [*self._explain_disk(claims), *plugin.faults, *driver.read_helper_faults(self._api, self._node, warnings)]
         removed = self._explain_removed_plugins(removed_plugins.NO_ENDPOINT.findall("\n".join(errors)))
-        return [*removed, *faults, *self._explain_gpus(pod, claims), *causes_first(errors, warnings)]
+        gpus = self._explain_gpus(pod, claims)
+        return [*gpus, *_without_repeats([*removed, *faults, *causes_first(errors, warnings)], gpus)]
 
     def _has_lost(self, resource: str) -> bool:
         """Returns whether kubelet has given up on the resource's device plugin. It then leaves a capacity of 0."""
@@ -83,11 +87,19 @@ class NodeFaults:
         return driver.read_disk_faults(self._api, self._node)
 
     def _explain_gpus(self, pod: Document, claims: Sequence[Document]) -> list[str]:
-        lost = usability.lost_gpus(self._slices) if needs_driver(pod, claims) else set()
-        return list(usability.explain_unusable(pod, [claim for claim in claims if allocation(claim)], lost))
+        allocated, health = [claim for claim in claims if allocation(claim)], explain_health(pod)
+        if not health and needs_driver(pod, claims):
+            health = list(usability.explain_health_taints(pod, allocated, self._slices))
+        return [*health, *usability.explain_unusable(pod, allocated, set())]
 
     def _explain_disk(self, claims: Sequence[Document]) -> list[str]:
         """Explains a read-only disk to a pod with a share: dra-plugin cannot record the PID of a new CUDA process."""
         has_share = any(result["device"].startswith("vgpu-") for claim in claims for result in allocation_results(claim))
         faults = self._disk_faults if has_share else ()
         return [f"its containers cannot start, and new CUDA processes exit with 1, because {fault}" for fault in faults]
+
+
+def _without_repeats(reasons: Iterable[str], stated: Sequence[str]) -> list[str]:
+    """Omits the reasons that are stated, or that only repeat a stated fault of the NVIDIA driver."""
+    faults = set(filter(None, map(driver_faults.find_in_message, stated)))
+    return [reason for reason in reasons if reason not in stated and driver_faults.find_in_message(reason) not in faults]

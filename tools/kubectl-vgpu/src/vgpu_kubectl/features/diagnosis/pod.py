@@ -35,6 +35,7 @@ from vgpu_kubectl.model.events import (
     explain_stale_allocation,
 )
 from vgpu_kubectl.model.installed.remedies import adapt_remedies
+from vgpu_kubectl.model.objects.containers import explain_health
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed, NotFound
 
@@ -82,7 +83,8 @@ def _terminated(pod: Document, api: Api) -> list[str]:
     if fields.phase(pod) != "Failed":
         return [*causes, state]
     failure = failures.explain_failure(pod, _events_of(pod["metadata"]["name"], api))
-    return [*causes, state, *(failure or (() if causes else failures.explain_exits(pod)))]
+    exits = failure or (() if causes else failures.explain_exits(pod))
+    return list(dict.fromkeys([*explain_health(pod), *causes, state, *exits]))
 
 
 def _causes_in_logs(pod: Document, api: Api) -> list[str]:
@@ -115,20 +117,20 @@ def _pending_shrinks(claims: Sequence[Document], api: Api, now: datetime) -> Ite
 
 
 def _with_node(pod: Document, claims: Sequence[Document], api: Api) -> list[str]:
-    """Explains a scheduled pod. A lack of GPU memory comes first, because it explains the exit and the restarts."""
+    """Explains a scheduled pod. An unhealthy GPU or a lack of GPU memory comes first, because it explains the restarts."""
     causes = _causes_in_logs(pod, api)
     troubles = list(container_problems(pod, guess="") if causes else container_errors(pod))
     stale = []
     with suppress(ApiFailed):  # the user may be unable to list Events
         stale = explain_stale_allocation(pod, _events_of(pod["metadata"]["name"], api)) if claims else []
-    return [*stale, *causes, *_on_node(pod, claims, troubles, api)]
+    return list(dict.fromkeys([*stale, *explain_health(pod), *causes, *_on_node(pod, claims, troubles, api)]))
 
 
 def _on_node(pod: Document, claims: Sequence[Document], troubles: Sequence[str], api: Api) -> list[str]:
     """Explains why a scheduled pod does not run, or cannot use its GPUs."""
     node = pod["spec"]["nodeName"]
     faults = NodeFaults(api, node)
-    if pod["status"].get("phase") == "Running" and not troubles:
+    if pod["status"].get("phase") == "Running" and set(troubles) <= set(explain_health(pod)):
         return faults.explain_running(pod, claims)
     reasons = faults.explain_blocked(pod, claims, troubles, _events_with_claims(pod, claims, api))
     return reasons or [f"it is scheduled to {node}, and nothing is known to block it; it may start any moment"]

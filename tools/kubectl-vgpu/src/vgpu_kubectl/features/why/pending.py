@@ -233,6 +233,7 @@ def _evaluate_room(placement: Placement, view: NamespaceView | None, *, can_advi
             holders = removal.holders
         reasons += advice.explain_priority(placement, pod)
     reasons[1:1] = explain_stopped_plugins(placement, view.flags if view else ())  # only three reasons are printed
+    reasons[:0] = shares.explain_drivers(placement)
     reasons += [*admin.explain_busy(placement), *dynamic_mig.explain_room(placement)]
     reasons += [*shares.explain_unavailable(placement), *shares.explain_disks(placement), *_explain_excluded(placement, view)]
     reasons += _explain_smaller(placement, view) if _is_short_of_gpus(placement) else ()

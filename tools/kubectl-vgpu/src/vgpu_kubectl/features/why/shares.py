@@ -28,8 +28,10 @@ from vgpu_kubectl.features.why.snapshot import Node
 from vgpu_kubectl.model.cluster import Cluster, Gpu
 from vgpu_kubectl.model.documents import format_taint
 from vgpu_kubectl.model.requests import DEFAULT_CLASSES, DeviceClassIndex
+from vgpu_kubectl.model.usability import driver_fault_of
 from vgpu_kubectl.output.lists import listed as listed
 from vgpu_state import driver
+from vgpu_state.objects.driver_faults import DriverFault
 
 _ByNode = dict[Node, list[PoolDevice]]
 
@@ -79,6 +81,18 @@ def explain_unavailable(placement: Placement) -> Iterator[str]:
         )
     if incomplete:
         yield f"the ResourceSlices of {listed(sorted(incomplete))} are incomplete; if that lasts, run `kubectl vgpu doctor`"
+
+
+def explain_drivers(placement: Placement) -> Iterator[str]:
+    """Names the nodes whose matching devices are tainted because of a fault of the NVIDIA driver's files."""
+    nodes: defaultdict[DriverFault, set[str]] = defaultdict(set)
+    for node in placement.eligible:
+        for request in placement.requests:
+            taints = (taint for device in request.select(node.devices) for taint in device.taints)
+            for fault in filter(None, map(driver_fault_of, taints)):
+                nodes[fault].add(node.name)
+    for fault, names in nodes.items():
+        yield f"on {listed(sorted(names))}, {fault.message}"
 
 
 def explain_disks(placement: Placement) -> Iterator[str]:

@@ -99,7 +99,10 @@ def explain_no_pods(workload: Document, creators: Sequence[Document]) -> str:
 
 
 def _final_condition(job: Document) -> str:
-    return next((name for name in ("Complete", "Failed") if is_true(job, name)), "")
+    if is_true(job, "Failed"):
+        condition = find_condition(job, "Failed")
+        return ": ".join(filter(None, ("Failed", condition.get("reason"), condition.get("message"))))
+    return "Complete" if is_true(job, "Complete") else ""
 
 
 def _created(document: Document) -> str:

@@ -8,10 +8,9 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.why.reports import quote
 from vgpu_kubectl.model.events import current_events, latest_warnings, start_rejections
+from vgpu_kubectl.model.objects import containers
 from vgpu_kubectl.model.objects.conditions import find_condition
 
-# Source: containerd's CRI plugin and dockershim. The container's program has not run.
-_START_FAILURES = ("StartError", "ContainerCannotRun")
 _STALL = "did not respond within"
 
 
@@ -28,26 +27,17 @@ def explain_failure(pod: Document, events: Iterable[Document]) -> list[str]:
 
 
 def explain_exits(pod: Document) -> Iterator[str]:
-    """Yields a sentence for each container whose program has failed."""
+    """Yields the sentences of `explain_containers` for a pod that has failed."""
     namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
-    for container, end in _failed_containers(pod):
-        if end.get("reason") == "OOMKilled":
-            yield f"container {container} ran out of main memory, not GPU memory (OOMKilled); raise its limit `memory`"
-        else:
-            command = f"kubectl logs {name} -n {namespace} -c {container}"
-            yield f"container {container} exited with code {end['exitCode']}; see `{command}`"
-
-
-def _failed_containers(pod: Document) -> Iterator[tuple[str, Document]]:
-    for status in fields.container_statuses(pod):
-        if (end := fields.mapping(status, "state", "terminated")).get("exitCode"):
-            yield status["name"], end
+    yield from containers.explain_containers(
+        pod, lambda container, _code: f"; see `kubectl logs {name} -n {namespace} -c {container}`"
+    )
 
 
 def _failed_starts(pod: Document) -> Iterator[str]:
-    for container, end in _failed_containers(pod):
-        if end.get("reason") in _START_FAILURES and end.get("message"):
-            yield f"container {container} did not start: {' '.join(end['message'].split())}"
+    for status in fields.container_statuses(pod):
+        if (end := containers.last_failure(status)).get("reason") in containers.START_FAILURES and end.get("message"):
+            yield containers.describe_failed_start(status["name"], end)
 
 
 def _reported_starts(pod: Document, events: Iterable[Document]) -> list[str]:

@@ -1,0 +1,110 @@
+"""Explains the state of a pod's containers from the pod alone, so for any role: their GPUs' health and their last exits. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+
+from vgpu_kube import fields
+from vgpu_kube.documents import Document
+from vgpu_state import driver
+from vgpu_state.objects import driver_faults
+
+# Source: containerd's CRI plugin and dockershim. The container's program has not run.
+START_FAILURES = ("StartError", "ContainerCannotRun")
+
+_HEALTH_PAGE = "docs/operate/gpu-health.md"
+_NORMAL_WAITS = ("ContainerCreating", "PodInitializing")
+
+
+def explain_containers(pod: Document, hint: Callable[[str, int], str]) -> list[str]:
+    """Returns a sentence for each unhealthy GPU, and for each container that waits or has failed, the causes first.
+
+    `hint` takes a container's name and exit code, and returns what follows an exit that nothing in the pod explains.
+    """
+    causes, symptoms = explain_health(pod), []
+    is_gpu_unhealthy = bool(causes)
+    for status in fields.container_statuses(pod):
+        name, waiting, end = status["name"], fields.mapping(status, "state", "waiting"), last_failure(status)
+        if waiting.get("reason") and waiting["reason"] not in _NORMAL_WAITS:
+            symptoms.append(f"container {name} is waiting: {waiting['reason']}: {waiting.get('message', '')}".removesuffix(": "))
+        if end.get("reason") == "OOMKilled":
+            causes.append(f"container {name} ran out of main memory, not GPU memory (OOMKilled); {_more_memory(pod, name)}")
+        elif end.get("reason") in START_FAILURES and end.get("message"):
+            symptoms.append(describe_failed_start(name, end))
+        elif code := end.get("exitCode"):
+            symptoms.append(f"container {name} exited with code {code}{'' if is_gpu_unhealthy else hint(name, code)}")
+    return [*causes, *symptoms]
+
+
+def explain_health(pod: Document) -> list[str]:
+    """Returns a sentence with a remedy for each fault that kubelet reports for the containers' GPUs.
+
+    kubelet reports none for init containers and claims of extended resources, nor without the feature gate ResourceHealthStatus.
+    """
+    containers: defaultdict[tuple[str, str], dict[str, None]] = defaultdict(dict)
+    for status in fields.container_statuses(pod):
+        for fault in _gpu_faults(status):
+            containers[fault][status["name"]] = None
+    return [
+        f"the GPU of container {', '.join(names)} is {_explain_fault(pod, health, message)}"
+        for (health, message), names in containers.items()
+    ]
+
+
+def last_failure(status: Document) -> Document:
+    """Returns the `terminated` state of a container that has exited with an error and not recovered. Otherwise it is empty."""
+    earlier = {} if status.get("ready") else fields.mapping(status, "lastState", "terminated")
+    end = fields.mapping(status, "state", "terminated") or earlier
+    return end if end.get("exitCode") else {}
+
+
+def describe_failed_start(container: str, end: Document) -> str:
+    return f"container {container} did not start: {' '.join(end['message'].split())}"
+
+
+def advise_on_broken_gpu(pod: Document) -> str:
+    """Returns how the pod gets another GPU. Its containers restart on the same one, and a claim keeps it while it has a pod."""
+    if fields.has_terminated(pod):
+        return f"a new pod gets another GPU: {_HEALTH_PAGE}"
+    named = [entry["resourceClaimName"] for entry in pod["spec"].get("resourceClaims") or () if entry.get("resourceClaimName")]
+    others = f" and all others that use the ResourceClaim {', '.join(named)}" if named else ""
+    successor = "its replacement starts" if fields.controller(pod) else "then create it again, and it starts"
+    return (
+        f"if its program fails or hangs, delete the pod{others}, which stops all its containers; "
+        f"{successor} when a healthy GPU has room: {_HEALTH_PAGE}"
+    )
+
+
+def advise_on_driver(pod: Document, fault: driver_faults.DriverFault) -> str:
+    """Returns the fault with its remedy, for the pod's author."""
+    keep = "" if fields.has_terminated(pod) else "keep the pod while it works, because other nodes may have the same fault; "
+    return f"{fault.description}; {keep}for an administrator: {fault.remedy}"
+
+
+def _gpu_faults(status: Document) -> Iterator[tuple[str, str]]:
+    """Yields the health and the message of the container's faulty GPUs, from claims of this driver or from a device plugin."""
+    for resource in fields.sequence(status, "allocatedResourcesStatus"):
+        for device in fields.sequence(resource, "resources"):
+            health, message = device.get("health", ""), " ".join((device.get("message") or "").split())
+            is_gpu = driver.NAME in device.get("resourceID", "") or resource["name"].startswith("nvidia.com/")
+            if is_gpu and (health == "Unhealthy" or (health == "Unknown" and message.startswith("NVML"))):
+                yield health, message
+
+
+def _explain_fault(pod: Document, health: str, message: str) -> str:
+    doctor = f"ask an administrator to run `kubectl vgpu doctor {pod['spec'].get('nodeName')}`"
+    if fault := driver_faults.find_in_message(message):
+        return f"unavailable: {advise_on_driver(pod, fault)}"
+    if health == "Unknown":
+        return f"in an unknown state: {message}; {doctor}"
+    # Without a message, the fault may be the driver's, and the pod may work.
+    return f"unhealthy: {message}; {advise_on_broken_gpu(pod)}" if message else f"unhealthy; {doctor}"
+
+
+def _more_memory(pod: Document, container: str) -> str:
+    spec = next((candidate for candidate in fields.containers(pod) if candidate["name"] == container), {})
+    for owner, holder in (("its", spec), ("the pod's", pod["spec"])):
+        if limit := fields.mapping(holder, "resources", "limits").get("memory"):
+            return f"raise {owner} limit `memory`, which is {limit}"
+    return "it has no limit `memory`, so its node ran out; raise its request `memory`"
