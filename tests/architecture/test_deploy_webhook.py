@@ -79,7 +79,7 @@ def test_the_api_server_asks_the_webhook_by_its_service_and_never_about_the_syst
             {"key": "kubernetes.io/metadata.name", "operator": "NotIn", "values": ["kube-system", "vgpu-manager"]},
             {"key": "manager.nvidia.com/webhook", "operator": "NotIn", "values": ["off"]},
         ]
-        assert entry["timeoutSeconds"] == 5
+        assert entry["timeoutSeconds"] == {"Ignore": 5, "Fail": 15}[entry["failurePolicy"]]
 
 
 def test_no_webhook_changes_a_mirror_pod() -> None:

@@ -5,6 +5,9 @@
 #
 # The webhook itself writes into each entry whom to trust (`caBundle`) and where to ask (`path`). Only it and the API server know the
 # path. The first part of an entry's name says which rules answer.
+#
+# A review may take nine tenths of its `timeoutSeconds`. The entries that fail closed make several requests in a row, and get 15 s.
+# More would not do: all webhooks of a request share 34 s, and a hung webhook blocks a controller's worker for the whole timeout.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata:
@@ -84,7 +87,7 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: NoneOnDryRun
     failurePolicy: Fail
-    timeoutSeconds: 5
+    timeoutSeconds: 15
     clientConfig: &budgets
       service: {name: vgpu-webhook, namespace: {{ quote .Release.Namespace }}}
     namespaceSelector: &memory-budget
@@ -101,7 +104,7 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: NoneOnDryRun
     failurePolicy: Fail
-    timeoutSeconds: 5
+    timeoutSeconds: 15
     clientConfig: *budgets
     namespaceSelector: &only-cores-budget
       matchExpressions:
@@ -135,7 +138,7 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: NoneOnDryRun
     failurePolicy: Fail
-    timeoutSeconds: 5
+    timeoutSeconds: 15
     clientConfig:
       service: {name: vgpu-webhook, namespace: {{ quote .Release.Namespace }}}
     namespaceSelector: *not-the-system
@@ -156,7 +159,7 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: NoneOnDryRun
     failurePolicy: Fail
-    timeoutSeconds: 5
+    timeoutSeconds: 15
     clientConfig: *budgets
     namespaceSelector: *memory-budget
     matchConditions: &allocates-our-gpus
@@ -175,7 +178,7 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: NoneOnDryRun
     failurePolicy: Fail
-    timeoutSeconds: 5
+    timeoutSeconds: 15
     clientConfig: *budgets
     namespaceSelector: *only-cores-budget
     matchConditions: *allocates-our-gpus
@@ -223,7 +226,7 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: NoneOnDryRun
     failurePolicy: Fail
-    timeoutSeconds: 5
+    timeoutSeconds: 15
     clientConfig:
       service: {name: vgpu-webhook, namespace: {{ quote .Release.Namespace }}}
     namespaceSelector: *not-the-system

@@ -3,6 +3,9 @@
 #
 # The webhook itself writes into each entry whom to trust (`caBundle`) and where to ask (`path`). Only it and the API server know the
 # path. The first part of an entry's name says which rules answer.
+#
+# A review may take nine tenths of its `timeoutSeconds`. The entries that fail closed make several requests in a row, and get 15 s.
+# More would not do: all webhooks of a request share 34 s, and a hung webhook blocks a controller's worker for the whole timeout.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata:
@@ -79,7 +82,7 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: NoneOnDryRun
     failurePolicy: Fail
-    timeoutSeconds: 5
+    timeoutSeconds: 15
     clientConfig: &budgets
       service: {name: vgpu-webhook, namespace: vgpu-manager}
     namespaceSelector: &memory-budget
@@ -96,7 +99,7 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: NoneOnDryRun
     failurePolicy: Fail
-    timeoutSeconds: 5
+    timeoutSeconds: 15
     clientConfig: *budgets
     namespaceSelector: &only-cores-budget
       matchExpressions:
@@ -130,7 +133,7 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: NoneOnDryRun
     failurePolicy: Fail
-    timeoutSeconds: 5
+    timeoutSeconds: 15
     clientConfig:
       service: {name: vgpu-webhook, namespace: vgpu-manager}
     namespaceSelector: *not-the-system
@@ -151,7 +154,7 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: NoneOnDryRun
     failurePolicy: Fail
-    timeoutSeconds: 5
+    timeoutSeconds: 15
     clientConfig: *budgets
     namespaceSelector: *memory-budget
     matchConditions: &allocates-our-gpus
@@ -170,7 +173,7 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: NoneOnDryRun
     failurePolicy: Fail
-    timeoutSeconds: 5
+    timeoutSeconds: 15
     clientConfig: *budgets
     namespaceSelector: *only-cores-budget
     matchConditions: *allocates-our-gpus
@@ -218,7 +221,7 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: NoneOnDryRun
     failurePolicy: Fail
-    timeoutSeconds: 5
+    timeoutSeconds: 15
     clientConfig:
       service: {name: vgpu-webhook, namespace: vgpu-manager}
     namespaceSelector: *not-the-system

@@ -6,7 +6,7 @@ import asyncio
 import math
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from contextvars import ContextVar
+from contextvars import Context, ContextVar, copy_context
 
 _deadline_s: ContextVar[float] = ContextVar("deadline_s", default=math.inf)
 
@@ -38,3 +38,10 @@ async def deadline(seconds: float) -> AsyncIterator[None]:
 def time_left_s() -> float:
     """The time until the earliest enclosing `deadline`. Infinite without one."""
     return _deadline_s.get() - asyncio.get_running_loop().time()
+
+
+def without_deadline() -> Context:
+    """Returns a copy of the current context that has no deadline, for a task that serves several callers."""
+    context = copy_context()
+    context.run(_deadline_s.set, math.inf)
+    return context

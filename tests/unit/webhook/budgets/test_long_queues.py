@@ -10,7 +10,7 @@ from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.budgets import Lab, start_replica
 from vgpu_testkit.webhook.queues import budget_namespace, gated, generated, pending_pod, share
 
-_DECISION = ["get namespaces", "get leases", "list resourceclaims"]  # the list has one item
+_DECISION = ["list resourceclaims", "get namespaces", "get leases"]  # they are concurrent, and the list has one item
 
 
 @pytest.fixture
@@ -146,3 +146,24 @@ async def test_pods_are_not_watched_until_a_namespace_has_a_budget(bench: Bench)
     await bench.put("namespaces", budget_namespace(100))
 
     assert "watch pods" in bench.server.requests
+
+
+async def test_replica_whose_watch_has_missed_a_recreated_namespace_uses_the_new_lease(bench: Bench, lab: Lab) -> None:
+    stalled = lab.validator
+    lab.server.break_watches()
+    lab.server.delete("namespaces", "lab")
+    lab.server.put("namespaces", {"metadata": budget_namespace(100)["metadata"] | {"uid": "new-uid"}})
+    lab.validator = await start_replica(bench, bench.api)
+    assert await lab.review_creation(share("in-flight", 100)) == ()
+
+    lab.validator = stalled
+
+    assert await lab.create(share("next", 1)) == (Mentions("in-flight 100 GiB"),)
+    assert lab.server.names("leases") == ["gpu-budget-new-uid"]
+
+
+async def test_lowered_budget_applies_before_the_watch_has_seen_it(lab: Lab) -> None:
+    with lab.server.watches_delayed():
+        lab.server.put("namespaces", budget_namespace(10))
+
+        assert await lab.create(share("next", 11)) == (Mentions("limited to 10 GiB"),)

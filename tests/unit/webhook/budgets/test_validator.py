@@ -17,6 +17,7 @@ from vgpu_kube.budgets import Amount, Document
 from vgpu_kube.connection import KubeApi
 from vgpu_state.errors import NotReady
 from vgpu_testkit.messages import Mentions
+from vgpu_testkit.virtual_time import VirtualTime
 from vgpu_webhook.admission import AdmissionResponse, Review
 from vgpu_webhook.budgets.reservations import Reservations
 from vgpu_webhook.budgets.validator import BudgetValidator
@@ -25,6 +26,8 @@ GIB = 1 << 30
 BUDGET = 100
 UNKNOWN = -1
 _MOST_AT_ONCE = 5
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
 def _amount_of(claim: Document) -> Amount:
@@ -138,7 +141,8 @@ class World:
             steps.append(partial(self.delete, dice.choice(list(self.api.claims))))
         if not self._asked:
             steps.append(self._pass_minutes)  # a request to the API server lives for one minute at most
-        dice.choice(steps)()
+        if steps:  # otherwise the webhooks pause after a conflict
+            dice.choice(steps)()
 
     def ask(self, gib: int, validator: int, *, name: str = "", is_dry_run: bool = False) -> asyncio.Task[AdmissionResponse]:
         """Some claims get the name of another one. The API server stores only one of them."""
@@ -196,18 +200,17 @@ def _review(resource: str, document: Document, *, is_dry_run: bool = False) -> R
     return Review(uid="r", resource=resource, operation="CREATE", namespace="team-a", object=document, is_dry_run=is_dry_run)
 
 
-async def _settle() -> None:
-    """Runs all tasks until they wait for the API server."""
-    for _ in range(8):
-        await asyncio.sleep(0)
+async def _settle(time: VirtualTime) -> None:
+    """Runs all tasks until they wait for the API server, or pause."""
+    await time.advance(0.001)
 
 
 @pytest.mark.parametrize("seed", range(20))
-async def test_two_webhooks_never_exceed_a_budget_and_what_is_free_can_be_had(seed: int) -> None:
+async def test_two_webhooks_never_exceed_a_budget_and_what_is_free_can_be_had(virtual_time: VirtualTime, seed: int) -> None:
     world, dice = World(), random.Random(seed)
     for _ in range(250):
         world.step(dice)
-        await _settle()
+        await _settle(virtual_time)
         assert world.used_gib <= BUDGET
     await world.come_to_rest()
     free = BUDGET - world.used_gib
@@ -217,17 +220,17 @@ async def test_two_webhooks_never_exceed_a_budget_and_what_is_free_can_be_had(se
 
 
 @pytest.mark.parametrize("answered", range(4))
-async def test_a_claim_counts_at_whatever_moment_it_is_stored(answered: int) -> None:
+async def test_a_claim_counts_at_whatever_moment_it_is_stored(virtual_time: VirtualTime, answered: int) -> None:
     """The other webhook has had so many answers when that happens."""
     world = World(is_brisk=True)
     first = world.ask(60, 0, name="first")
     await first
     world.api.is_brisk = False
     late = world.ask(60, 1, name="late")
-    await _settle()
+    await _settle(virtual_time)
     for _ in range(answered):
         world.api.waiting.pop(0)()
-        await _settle()
+        await _settle(virtual_time)
     world.api.is_brisk = True  # for those who ask from now on
 
     world.end(first, is_stored=True)

@@ -14,6 +14,7 @@ from structlog.testing import capture_logs
 
 from vgpu_testkit.logs.failures import find_failures
 from vgpu_testkit.messages import Mentions
+from vgpu_testkit.virtual_time import VirtualTime
 from vgpu_testkit.webhook.api_server import ApiServer
 from vgpu_testkit.webhook.served import REVIEW, Served, served
 from vgpu_webhook.admission import AdmissionResponse, Review
@@ -79,6 +80,36 @@ async def test_api_server_hears_why_a_rule_fails_and_follows_its_failure_policy(
     assert await server.ask(f"/{subject}") == (500, text)
     asked = {"subject": subject, "answer": "failed"}
     assert server.metrics.registry.get_sample_value("vgpu_webhook_reviews_total", asked) == 1
+
+
+@pytest.mark.parametrize(
+    ("timeout", "seconds"),
+    [("15s", 13.5), ("5s", 4.5), ("3s", 2.7), ("1s", 2), ("99s", 27), ("", 2), ("-5s", 2), ("infs", 2), ("1m0s", 2)],
+)
+@pytest.mark.expects_traceback("a failed review")
+async def test_review_has_the_time_that_the_api_server_gives_it(
+    tmp_path: Path, virtual_time: VirtualTime, timeout: str, seconds: float
+) -> None:
+    async with served(tmp_path, _VALIDATORS) as server:
+        await server.ask("/advice")
+        began_s = virtual_time.now_s
+
+        assert await server.ask(f"/hanging?timeout={timeout}") == (500, Mentions(f"timed out after {seconds}s"))
+        assert virtual_time.since(began_s) == seconds
+
+
+@pytest.mark.expects_traceback("a failed review")
+async def test_late_body_is_read_and_shortens_the_handlers_time(server: Served, virtual_time: VirtualTime) -> None:
+    reader, writer = await server.connect()
+    body, began_s = json.dumps(REVIEW).encode(), virtual_time.now_s
+    writer.write(b"POST /hanging?timeout=15s HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % len(body))
+    await virtual_time.advance(5)
+
+    writer.write(body)
+
+    assert (await reader.readline()).startswith(b"HTTP/1.1 500 ")
+    assert virtual_time.since(began_s) == 13.5
+    writer.close()
 
 
 @pytest.mark.expects_traceback("a failed review")

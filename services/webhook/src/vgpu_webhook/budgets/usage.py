@@ -74,6 +74,7 @@ class UsageCache:
 
     def __init__(self, api: KubeApi, cluster: ClusterView, amount_of: AmountOf) -> None:
         self._api = api
+        self.namespaces = cluster.namespaces
         self._claims = cluster.claims
         self._gone = cluster.gone_claims
         self._amount_of = amount_of

@@ -1,7 +1,9 @@
 """Admits the creation or allocation of a claim if it fits into the budget, whatever other replicas admit at the same time.
 
-Each decision reads the reservations from the API server, and then the claims. Then it adds its own reservations, which succeeds
-only if they have not changed since. The next decision therefore sees either the write or its reservation.
+Each decision reads the reservations from the API server, and takes claims that are no older. Then it adds its own reservations,
+which succeeds only if they have not changed since. The next decision therefore sees either the write or its reservation.
+
+With the watches, a decision has two requests in a row: the concurrent reads, and the write.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ from urllib.parse import quote
 
 from vgpu_daemon import waiting
 from vgpu_kube import fields
-from vgpu_kube.budgets import Amount, GpuBudget, is_allocated, owning_pod, parse_budget, read_unscheduled_pod
+from vgpu_kube.budgets import Amount, is_allocated, owning_pod, parse_budget, read_unscheduled_pod
 from vgpu_kube.cluster.kept import has_extension, version_of
 from vgpu_kube.connection import Document, KubeApi
 from vgpu_kube.errors import ApiNotFound, ApiRejected, ApiUnavailable
@@ -25,8 +27,9 @@ from vgpu_webhook.budgets.policy.demands import ObservedClaim, Write, validate_w
 from vgpu_webhook.budgets.policy.room import Verdict, open_reservations
 from vgpu_webhook.budgets.policy.sentences import explain_failure, explain_over_budget, for_extension
 from vgpu_webhook.budgets.reservations import ReservationLease, Reservations, VersionFloor
-from vgpu_webhook.budgets.usage import Usage, UsageCache, list_usage, observe
+from vgpu_webhook.budgets.usage import ClaimCount, Usage, UsageCache, list_usage, observe
 from vgpu_webhook.cluster.batches import Batches
+from vgpu_webhook.cluster.leases import read_with_namespace
 
 ALLOCATION_SUBJECTS = ("memory-budget.allocations", "cores-budget.allocations")
 """The name prefixes of the webhook entries for allocations."""
@@ -37,7 +40,6 @@ _PAUSES_S = (0.0, 0.05, 0.1, 0.2, 0.4)
 _MARGIN_S = 0.05
 _LONGEST_S = 30.0  # the API server waits no longer for any webhook
 _SLOW_API = "the API server responds too slowly"
-_CONTENDED = "other replicas keep updating the namespace's Lease first"
 _STALLED = "the webhook's watch of ResourceClaims or pods is behind the API server"
 
 
@@ -77,7 +79,7 @@ class BudgetValidator:
         self._sees_allocations = sees_allocations
         self._cache = cache
         self._batches = Batches(self._decide)
-        self._delays: dict[str, str] = {}  # by namespace, why an unfinished decision takes time
+        self._stalled: set[str] = set()  # the namespaces whose unfinished decision waits for a watch
 
     async def __call__(self, review: Review) -> AdmissionResponse:
         """Rejects what exceeds the budget of its namespace.
@@ -121,7 +123,7 @@ class BudgetValidator:
                         break
         except TimeoutError as exc:
             if not verdict.refusals:  # otherwise the last rejection stands
-                cause = TimeoutError(f"{self._delays.get(review.namespace, _SLOW_API)}; retry")
+                cause = TimeoutError(f"{_STALLED if review.namespace in self._stalled else _SLOW_API}; retry")
                 raise TimeoutError(explain_failure(review.namespace, cause)) from exc
         return verdict.refusals
 
@@ -168,42 +170,44 @@ class BudgetValidator:
         is_waiting = not pod["spec"].get("nodeName") and pod["status"].get("phase") == "Pending"
         return pod if pod["metadata"]["uid"] == reference["uid"] and is_waiting else None
 
-    async def _decide(self, namespace: str, writes: Sequence[_Write]) -> Sequence[Verdict]:
-        """Returns a verdict for each write, after storing the reservations of the admitted ones."""
-        self._delays.pop(namespace, None)
-        while True:
-            namespace_object = await self._api.request("GET", f"/api/v1/namespaces/{namespace}")
-            budget = parse_budget(namespace_object)
-            verdicts = await self._attempt(namespace_object, budget, writes) if budget else [Verdict()] * len(writes)
-            if verdicts is not None:
-                self._delays.pop(namespace, None)
-                return verdicts
-
-    async def _attempt(self, namespace_object: Document, budget: GpuBudget, writes: Sequence[_Write]) -> Sequence[Verdict] | None:
-        """Makes one attempt to decide. Returns None if the Lease has changed meanwhile."""
-        record = _without_earlier_attempts(await self._reservations.read(namespace_object), writes)
-        if (usage := await self._usage(budget.namespace, record, writes)) is None:
+    async def _decide(self, namespace: str, writes: Sequence[_Write]) -> Sequence[Verdict] | None:
+        """Returns the verdicts, after storing the reservations of the admitted writes. None if the Lease has changed."""
+        self._stalled.discard(namespace)
+        cached = self._cache.namespaces.get("", namespace) if self._cache else None
+        (namespace_object, record), census = await asyncio.gather(
+            read_with_namespace(self._api, namespace, cached, self._reservations.read), self._census(namespace)
+        )
+        if (budget := parse_budget(namespace_object)) is None:
+            return [Verdict()] * len(writes)
+        record = _without_earlier_attempts(record, writes)
+        if (usage := await self._usage(namespace, census, record, writes)) is None:
             return None
         reserved = open_reservations(record.reservations, stored=usage.stored, gone=self._gone)
         verdicts, new = validate_writes(writes, budget, usage.demands, reserved)
         # Each expired reservation that stays in the Lease can cost every decision a request.
         must_write = new or (record.expired and not all(write.is_dry_run for write in writes))
         if must_write and not await self._reservations.replace(replace(record, floor=usage.floor), reserved, new):
-            self._delays[budget.namespace] = _CONTENDED
             return None
         return verdicts
 
-    async def _usage(self, namespace: str, record: ReservationLease, writes: Sequence[_Write]) -> Usage | None:
+    async def _census(self, namespace: str) -> ClaimCount | None:
+        """Counts the namespace's claims. None if the decision cannot use the watches."""
+        return await self._cache.census(namespace) if self._cache and self._sees_allocations() else None
+
+    async def _usage(
+        self, namespace: str, census: ClaimCount | None, record: ReservationLease, writes: Sequence[_Write]
+    ) -> Usage | None:
         """Returns the usage, no older than the record. None if this call has updated the Lease, which must be read again."""
-        if self._cache is None or not self._sees_allocations():
+        if self._cache is None or census is None:
             usage = await list_usage(self._api, namespace, self._amount_of, can_defer=self._sees_allocations())
             return replace(usage, floor=None)
-        census = await self._cache.census(namespace)
+        if record.floor is None or record.floor.claims > census.version:
+            census = await self._cache.census(namespace)  # the first one can be older than the record
         if record.floor is not None and record.floor.claims <= census.version:  # it can be ahead after a restore of etcd
             floor = reduce(or_, (write.floor for write in writes), record.floor)
-            self._delays[namespace] = _STALLED
+            self._stalled.add(namespace)
             cached = await self._cache.usage(census, record, floor)
-            self._delays.pop(namespace)
+            self._stalled.discard(namespace)
             if cached is not None:
                 return cached
         elif not census.is_short:

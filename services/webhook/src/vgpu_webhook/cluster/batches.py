@@ -3,44 +3,64 @@
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
+
+from vgpu_daemon import waiting
 
 _Item = TypeVar("_Item")
 _Verdict = TypeVar("_Verdict")
 
 
-@dataclass(slots=True, eq=False)
-class _Waiting(Generic[_Item, _Verdict]):
+@dataclass(frozen=True, slots=True, kw_only=True, eq=False)
+class _Waiter(Generic[_Item, _Verdict]):
     item: _Item
-    verdict: _Verdict | None = None
+    deadline_s: float
+    verdict: asyncio.Future[_Verdict]
 
 
 class Batches(Generic[_Item, _Verdict]):
-    """Passes a namespace's waiting items to `decide`, which returns their verdicts. One call per namespace runs at a time."""
+    """Passes a namespace's waiting items to `decide`. One call per namespace runs at a time, until its items' last deadline.
 
-    def __init__(self, decide: Callable[[str, Sequence[_Item]], Awaitable[Sequence[_Verdict]]]) -> None:
+    `decide` returns their verdicts, or None to be called again, with the items that are waiting by then.
+    """
+
+    def __init__(self, decide: Callable[[str, Sequence[_Item]], Awaitable[Sequence[_Verdict] | None]]) -> None:
         self._decide = decide
-        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._waiting: defaultdict[str, list[_Waiting[_Item, _Verdict]]] = defaultdict(list)
+        self._waiters: dict[str, list[_Waiter[_Item, _Verdict]]] = {}
+        self._tasks: dict[str, asyncio.Task[None]] = {}
 
     async def verdict(self, namespace: str, item: _Item) -> _Verdict:
-        """The verdict for the item. The caller that gets the lock decides for all that wait."""
-        own: _Waiting[_Item, _Verdict] = _Waiting(item)
-        self._waiting[namespace].append(own)
+        """Returns the verdict for the item, or raises the exception of its batch."""
+        loop = asyncio.get_running_loop()
+        verdict: asyncio.Future[_Verdict] = loop.create_future()
+        own = _Waiter(item=item, deadline_s=loop.time() + waiting.time_left_s(), verdict=verdict)
+        waiters = self._waiters.setdefault(namespace, [])
+        waiters.append(own)
+        if namespace not in self._tasks or self._tasks[namespace].done():
+            self._tasks[namespace] = loop.create_task(self._decide_all(namespace, waiters), context=waiting.without_deadline())
         try:
-            async with self._locks[namespace]:
-                if own.verdict is None:
-                    batch = [waiting for waiting in self._waiting[namespace] if waiting.verdict is None]
-                    for waiting, verdict in zip(
-                        batch, await self._decide(namespace, [waiting.item for waiting in batch]), strict=True
-                    ):
-                        waiting.verdict = verdict
-            assert own.verdict is not None  # it was in the batch
-            return own.verdict
+            return await verdict
         finally:
-            self._waiting[namespace].remove(own)
-            if not self._waiting[namespace]:
-                del self._waiting[namespace], self._locks[namespace]
+            waiters.remove(own)
+            if not waiters:
+                del self._waiters[namespace]
+                self._tasks.pop(namespace).cancel()
+
+    async def _decide_all(self, namespace: str, waiters: Sequence[_Waiter[_Item, _Verdict]]) -> None:
+        while batch := [waiter for waiter in waiters if not waiter.verdict.done()]:
+            try:
+                await self._decide_batch(namespace, batch)
+            except Exception as exc:  # noqa: BLE001 - the root of a task: each review reports the failure
+                for waiter in batch:
+                    if not waiter.verdict.done():
+                        waiter.verdict.set_exception(exc)
+
+    async def _decide_batch(self, namespace: str, batch: Sequence[_Waiter[_Item, _Verdict]]) -> None:
+        async with waiting.deadline(max(waiter.deadline_s for waiter in batch) - asyncio.get_running_loop().time()):
+            verdicts = await self._decide(namespace, [waiter.item for waiter in batch])
+        if verdicts is not None:
+            for waiter, verdict in zip(batch, verdicts, strict=True):
+                if not waiter.verdict.done():
+                    waiter.verdict.set_result(verdict)

@@ -6,10 +6,12 @@ where no tenant can change it. The tenant's namespace owns it, so both are delet
 
 from __future__ import annotations
 
+import asyncio
 import json
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
+from typing import TypeVar
 
 from vgpu_kube.connection import Document, KubeApi
 from vgpu_kube.errors import ApiConflict, ApiNotFound
@@ -17,6 +19,8 @@ from vgpu_state import driver
 
 _ANNOTATION = f"{driver.NAME}/reservations"
 _TOLERANCE_S = 60.0  # for the clocks of several API servers
+
+_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,6 +61,8 @@ class Leases:
         """Stores the reservations. Returns False, and changes nothing, if another replica has written since the read."""
         metadata = {"name": lease.name, "annotations": {_ANNOTATION: json.dumps(reservations)}, "ownerReferences": [lease.owner]}
         body = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata}
+        loop = asyncio.get_running_loop()
+        began_s = loop.time()
         try:
             if lease.version is None:
                 await self._api.request("POST", self._path, body=body)
@@ -64,6 +70,9 @@ class Leases:
                 metadata["resourceVersion"] = lease.version
                 await self._api.request("PUT", f"{self._path}/{lease.name}", body=body)
         except ApiConflict:
+            # Two busy replicas read and write in the same rhythm, so the one that has lost would lose every time. After a
+            # pause of one request, its read and write fall between two writes of the other.
+            await asyncio.sleep(loop.time() - began_s)
             return False
         return True
 
@@ -78,3 +87,20 @@ class Leases:
             return Lease(name=name, owner=owner, version=None), {}
         reservations = json.loads((stored.get("annotations") or {}).get(_ANNOTATION, "{}"))
         return Lease(name=name, owner=owner, version=stored["resourceVersion"]), reservations
+
+
+async def read_with_namespace(
+    api: KubeApi, name: str, cached: Document | None, read: Callable[[Document], Awaitable[_T]]
+) -> tuple[Document, _T]:
+    """Returns the current Namespace object, and what `read` returns for it, such as its Lease.
+
+    `read` may depend only on the name and the UID. Both requests are concurrent, unless `cached` is None or has an earlier UID.
+    """
+    request = api.request("GET", f"/api/v1/namespaces/{name}")
+    if cached is None:
+        current = await request
+    else:
+        current, result = await asyncio.gather(request, read(cached))
+        if current["metadata"]["uid"] == cached["metadata"]["uid"]:
+            return current, result
+    return current, await read(current)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 import socket
 import ssl
 import time
@@ -29,13 +30,15 @@ _log = structlog.get_logger()
 _LARGEST_BYTES = 8 << 20  # a review has an object twice, and etcd takes 1.5 MiB
 _SMALL_BYTES = 256 << 10
 _MOST_LARGE = 2  # concurrent large bodies; more would fill the memory and delay all requests
+_LONGEST_S = 30  # the highest `timeoutSeconds` of an entry
+_USED = 0.9  # of the API server's timeout; the rest lets the webhook's own reason for a timeout reach the user
 _OVERLOADED = "the API server responds too slowly, or the webhook lacks CPU time; retry"
 _STARTING = "it has just started and is still listing the cluster's objects; retry"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
-    """The server's timeouts for a request's body and for its handler. The API server waits for 5 s in total.
+    """The server's limits. `body_s` and `judge_s` are the least time for a request's body and for its handler.
 
     `drain_s` is how long the API server may still send requests to a terminating replica. `connections` is how many may be open.
     """
@@ -44,6 +47,16 @@ class Limits:
     judge_s: float = 2.0
     drain_s: float = 10.0
     connections: int = 1024
+
+    def review_s(self, timeout: str) -> float:
+        """Returns the time for a review, given its query parameter `timeout`, such as `5s`.
+
+        The API server sends the entry's `timeoutSeconds`, or what is left of its own deadline, rounded up to whole seconds.
+
+        Source: kubernetes, staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/validating/dispatcher.go
+        """
+        seconds = re.fullmatch(r"([0-9]{1,2})s", timeout)
+        return max(self.judge_s, min(int(seconds[1]), _LONGEST_S) * _USED if seconds else 0)
 
 
 class AdmissionServer:
@@ -78,7 +91,7 @@ class AdmissionServer:
         app.router.add_post("/{path:.*}", self._answer)
         logger = logging.getLogger(__name__)
         logger.addFilter(_is_our_error)
-        self._runner = web.AppRunner(app, access_log=None, logger=logger, shutdown_timeout=self._limits.judge_s, lingering_time=0)
+        self._runner = web.AppRunner(app, access_log=None, logger=logger, shutdown_timeout=_LONGEST_S, lingering_time=0)
         await self._runner.setup()
         try:
             await self._clients.admit(listener, context, self._make_connection)
@@ -110,27 +123,28 @@ class AdmissionServer:
         return server()
 
     async def _answer(self, request: web.Request) -> web.Response:
-        began_s = time.perf_counter()
+        began_s, review_s = time.perf_counter(), self._limits.review_s(request.query.get("timeout", ""))
         subject = await self._subject_at(request.path)
         if subject is None or subject not in self._judges:
             raise web.HTTPNotFound
         await self._clients.wait_turn(request.remote or "")
         try:
-            review = decode_review(await self._body(request))
+            review = decode_review(await self._body(request, review_s - (time.perf_counter() - began_s)))
         except MalformedDocument as exc:
             raise web.HTTPBadRequest(text=str(exc)) from exc
-        response = self._response(subject, review, await self._run_handler(self._judges[subject], review))
+        answer = await self._run_handler(self._judges[subject], review, review_s - (time.perf_counter() - began_s))
+        response = self._response(subject, review, answer)
         self._metrics.duration_s.labels(subject).observe(time.perf_counter() - began_s)
         if self._is_draining:
             response.force_close()
         return response
 
-    async def _body(self, request: web.Request) -> bytes:
+    async def _body(self, request: web.Request, left_s: float) -> bytes:
         length = request.content_length
         if length is not None and length > _LARGEST_BYTES:
             raise web.HTTPRequestEntityTooLarge(_LARGEST_BYTES, length)
         try:
-            async with asyncio.timeout(self._limits.body_s):
+            async with asyncio.timeout(max(left_s, self._limits.body_s)):
                 if length is not None and length <= _SMALL_BYTES:
                     return await request.read()
                 async with self._large:
@@ -138,16 +152,17 @@ class AdmissionServer:
         except (TimeoutError, ConnectionError) as exc:
             raise web.HTTPRequestTimeout from exc
 
-    async def _run_handler(self, judge: AdmissionHandler, review: Review) -> AdmissionResponse | str:
+    async def _run_handler(self, judge: AdmissionHandler, review: Review, left_s: float) -> AdmissionResponse | str:
         """Returns the handler's response, or an error message if it fails or times out."""
+        timeout_s = max(left_s, self._limits.judge_s)
         try:
-            async with waiting.deadline(self._limits.judge_s):
+            async with waiting.deadline(timeout_s):
                 await self._known.wait()
                 return await judge(review)
         except TimeoutError as exc:
             cause = str(exc) or (_OVERLOADED if self._known.is_set() else _STARTING)
             _log.error("admission rule timed out", resource=review.resource, namespace=review.namespace, reason=cause)
-            return f"the vGPU webhook timed out after {self._limits.judge_s:g}s: {cause}"
+            return f"the vGPU webhook timed out after {round(timeout_s, 1):g}s: {cause}"
         except Exception as exc:  # noqa: BLE001 - the root of a request: the API server must get an error
             _log.exception("admission rule failed", resource=review.resource, namespace=review.namespace)
             return f"internal error in the vGPU webhook: {exc!r:.200}; report it with the traceback from the webhook's log"

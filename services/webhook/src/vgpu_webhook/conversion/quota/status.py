@@ -83,6 +83,10 @@ class QuotaStatus:
                         task.cancel()
             await asyncio.sleep(_PAUSE_S)
 
+    def has_quota(self, namespace: str) -> bool:
+        """Returns whether the watch has seen a quota for the conversion's resources in the namespace. It can be late."""
+        return any(used and its_namespace == namespace for its_namespace, used in self._quotas)
+
     def new_pods(self, namespace: str, controller: str, listed: Iterable[CountedPod]) -> set[str]:
         """The UIDs of the pods that a controller has created recently. `listed` can be ahead of the watch."""
         since_s = time.monotonic() - _NEW_S

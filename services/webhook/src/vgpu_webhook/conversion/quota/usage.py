@@ -37,6 +37,7 @@ class QuotaUsage:
     def __init__(self, api: KubeApi, cluster: ClusterView, settings: Settings, *, unit_mib: int) -> None:
         self._api = api
         self._hardware = cluster.hardware
+        self.namespaces = cluster.namespaces
         self.accounting = Accounting(settings=settings, unit_mib=unit_mib, gpu_bytes=self._gpu_bytes)
 
     async def quotas(self, namespace: str) -> list[Document]:

@@ -6,6 +6,7 @@ therefore sees either the pod or its reservation.
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
@@ -13,7 +14,7 @@ from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiRejected, ApiUnavailable
 from vgpu_webhook.admission import AdmissionResponse, Document, Review, is_from_control_plane
 from vgpu_webhook.cluster.batches import Batches
-from vgpu_webhook.cluster.leases import Leases
+from vgpu_webhook.cluster.leases import Leases, read_with_namespace
 from vgpu_webhook.conversion.quota.policy.account import Account
 from vgpu_webhook.conversion.quota.policy.retries import controller_of, plan_attempt
 from vgpu_webhook.conversion.quota.status import QuotaStatus
@@ -50,22 +51,23 @@ class QuotaValidator:
         except (ApiUnavailable, ApiRejected) as exc:
             return AdmissionResponse(refusals=(f"the ResourceQuotas of namespace {review.namespace} cannot be evaluated: {exc}",))
 
-    async def _decide(self, namespace: str, batch: Sequence[Review]) -> Sequence[AdmissionResponse]:
-        if not (quotas := await self._usage.quotas(namespace)):
+    async def _decide(self, namespace: str, batch: Sequence[Review]) -> Sequence[AdmissionResponse] | None:
+        """Returns the responses, after storing the reservations of the admitted pods. None if the Lease has changed."""
+        if not (self._status.has_quota(namespace) or await self._usage.quotas(namespace)):
             return [AdmissionResponse()] * len(batch)
-        namespace_object = await self._api.request("GET", f"/api/v1/namespaces/{namespace}")
-        while True:
-            lease, reserved = await self._leases.read(namespace_object)
-            now_s = self._clock()
-            stored = {pod.uid: pod for pod in await self._usage.pods(namespace, quotas, now_s)}
-            pending = {
-                uid: reservation
-                for uid, reservation in reserved.items()
-                if reservation["end"] > now_s and uid not in stored and uid not in self._status.gone_pods
-            }
-            answers, wanted = self._admit(batch, quotas, stored.values(), pending)
-            if wanted == pending or await self._leases.replace(lease, wanted):
-                return answers
+        cached = self._usage.namespaces.get("", namespace)
+        quotas, (_, (lease, reserved)) = await asyncio.gather(
+            self._usage.quotas(namespace), read_with_namespace(self._api, namespace, cached, self._leases.read)
+        )
+        now_s = self._clock()
+        stored = {pod.uid: pod for pod in await self._usage.pods(namespace, quotas, now_s)}
+        pending = {
+            uid: reservation
+            for uid, reservation in reserved.items()
+            if reservation["end"] > now_s and uid not in stored and uid not in self._status.gone_pods
+        }
+        answers, wanted = self._admit(batch, quotas, stored.values(), pending)
+        return answers if wanted == pending or await self._leases.replace(lease, wanted) else None
 
     def _admit(
         self, batch: Sequence[Review], quotas: Sequence[Document], stored: Collection[CountedPod], pending: Mapping[str, Document]
