@@ -272,6 +272,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
     # Of any program, kube-apiserver, nvidia-ctk, kubectl and docker.
     foreign = {"--help", "--limits", "--field-selector", "--runtime-config", "--create-all"}
     foreign |= {"--ignore-daemonsets", "--delete-emptydir-data", "--overwrite", "--build-arg", "--unix-socket", "--validate"}
+    foreign |= {"--create-namespace", "--reset-then-reuse-values", "--set", "--values", "--wait"}  # of Helm
     foreign |= {"--copy-to", "--same-node", "--full"}  # of kubectl debug and .ci/run
     foreign |= {
         "docs/dev/code-map.md": {"--hardware", "--reuse-values"},
@@ -287,15 +288,11 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         },
         "docs/operate/backup.md": {"--exclude-namespaces", "--exclude-resources", "--force-conflicts"},
         "docs/operate/distributions.md": {"--root-dir", "--data-dir", "--kubelet-root-dir"},
-        "docs/operate/components.md": {"--reset-then-reuse-values", "--set", "--values"},
-        "docs/operate/helm.md": {"--kube-version", "--reset-then-reuse-values", "--set", "--skip-tests", "--values", "--wait"},
+        "docs/operate/helm.md": {"--kube-version", "--skip-tests"},
         "docs/operate/large-clusters.md": {"--ignore-not-found", "--show-managed-fields", "--subresource"},  # of kubectl
-        "docs/operate/node-pools.md": {"--wait"},
         "docs/operate/one-node.md": {"--always"},  # of git
-        "docs/operate/upgrade.md": {"--set", "--wait"},
         "docs/operate/hardware-check.md": {"--allow-busy", "--hardware", "--library", "--platform", "--report", "--wildcards"},
         "docs/quickstart.md": {"--no-deps", "--report"},  # of pip and vgpu-demo
-        "docs/use/doctor.md": {"--reset-then-reuse-values", "--set"},
         "docs/use/kubectl-vgpu.md": {"--archive", "--manifest", "--version", "--as", "--request-timeout"},  # of krew and kubectl
         "docs/use/recipes.md": {"--gpu-memory-utilization"},  # of vLLM
         "docs/use/why.md": {  # of inference engines; the last two begin TensorRT-LLM's flags, which have underscores
@@ -303,8 +300,8 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
             *("--mem-fraction-static", "--max-running-requests", "--cuda-graph-max-bs", "--chunked-prefill-size"),
             *("--n-gpu-layers", "--ctx-size", "--ubatch-size", "--kv", "--max"),
         },
-        "docs/operate/preemption.md": {"--cascade", "--reset-then-reuse-values", "--set"},  # of kubectl and Helm
-        "docs/use/right-size.md": {"--reset-then-reuse-values", "--set-json"},
+        "docs/operate/preemption.md": {"--cascade"},  # of kubectl
+        "docs/use/right-size.md": {"--set-json"},
         "docs/operate/setup.md": {"--install-nvidia-plugin"},  # of eksctl
         "docs/use/simulated-gpus.md": {"--for", "--from-file"},
     }.get(name, set())

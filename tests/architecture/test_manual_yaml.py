@@ -30,6 +30,16 @@ SETTINGS = sorted(
     }
     - {"components.NAME=true"}
 )
+# The verb and the values of each Helm command for our chart.
+COMMANDS = sorted(
+    {
+        command
+        for page in PAGES
+        for command in re.findall(
+            r"helm (install|upgrade) vgpu [^\n`]* --set (\S+=[\w.,=-]*\w)\s", page.read_text().replace("\\\n", "")
+        )
+    }
+)
 # What the text around a setting tells the reader to set too.
 CONTEXT = {"simulatedGpus.": "components.simulated-gpus=true", "featureGates.DynamicMIG": "components.gpu-setup=true"}
 CONTEXT |= {"components.node-hints": "packing.enabled=true", "prometheus.labels": "components.prometheus=true"}
@@ -54,6 +64,14 @@ def test_a_setting_renders(setting: str) -> None:
     context = [f"--set={other}" for prefix, other in CONTEXT.items() if setting.startswith(prefix)]
 
     assert "kind: DaemonSet" in helm("template", "vgpu", CHART, "--kube-version=1.37.2", f"--set={setting}", *context)
+
+
+@pytest.mark.parametrize(("verb", "values"), COMMANDS)
+def test_a_helm_command_renders_alone_or_on_the_recommended_installation(verb: str, values: str) -> None:
+    installed = ["--set=platform=generic,sharesOnly=true"] if verb == "upgrade" else []
+
+    assert len(COMMANDS) > 10
+    assert "kind: DaemonSet" in helm("template", "vgpu", CHART, "--kube-version=1.37.2", *installed, f"--set={values}")
 
 
 @pytest.mark.parametrize("place", KUSTOMIZATIONS)
