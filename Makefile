@@ -50,16 +50,18 @@ playground: packages cluster $(READY) native containerd image-archives  ## a rea
 	PYTHONPATH=playground $(BIN)/python -m vgpu_playground $(NODES)
 
 # One file, because users have no Python environment for it. Python reads only Python from such a file.
-plugin: $(READY)  ## kubectl vgpu as one file for your PATH, build/kubectl-vgpu (it needs Python 3.11 or newer)
+# It needs only a pip, so a release does not depend on the wheels of the development tools.
+plugin: $(DEMO_VENV)/.ready  ## kubectl vgpu as one file for your PATH, build/kubectl-vgpu (it needs Python 3.11 or newer)
 	rm -rf build/plugin
-	$(BIN)/pip install --quiet --disable-pip-version-check --no-compile --require-hashes --target build/plugin \
+	$(DEMO_VENV)/bin/pip install --quiet --disable-pip-version-check --no-compile --require-hashes --target build/plugin \
 	  -r tools/kubectl-vgpu/requirements.lock
+	@[ -d build/plugin/cel_expr_python ] || echo "The plugin lacks the CEL library, which has no wheel for this Python: docs/use/why.md#selectors"
 	cp -r tools/kubectl-vgpu/src/vgpu_kubectl shared/kube/src/vgpu_kube shared/state/src/vgpu_state build/plugin
 	cp tools/kubectl-vgpu/start.py build/plugin/__main__.py
 	@# Only the CEL modules in use stay native. Where they do not load, the plugin runs without them: docs/use/why.md#selectors.
 	find build/plugin -name '*.so' $(foreach name,cel ext_bindings ext_optional ext_strings,! -name '$(name).*') -delete
 	find build/plugin -name __pycache__ -prune -exec rm -r {} +
-	$(BIN)/python -m zipapp build/plugin --compress --python '/usr/bin/env python3' --output build/kubectl-vgpu
+	$(DEMO_VENV)/bin/python -m zipapp build/plugin --compress --python '/usr/bin/env python3' --output build/kubectl-vgpu
 
 ##@ Develop
 
@@ -149,7 +151,7 @@ test-privileged: has-compiler $(READY) native  ## the unit and system tests that
 mutants: $(READY) native  ## the faults in MODULES that the unit tests in TESTS miss (MODULES="vgpu_dra.claims.reservations" TESTS=tests/unit/dra/claims)
 	PYTHONPATH=tests/support $(BIN)/python -m pytest -qq -p vgpu_testkit.mutation.plugin $(MODULES:%=--mutate=%) $(or $(TESTS),$(error set TESTS))
 
-test-restricted:  ## the demo and some unit tests without user namespaces, on conda's Python 3.14 (needs micromamba; ALL=1 runs all of `make test`)
+test-restricted:  ## the demo and some unit tests without user namespaces, on conda's Python 3.15 (needs micromamba; ALL=1 runs all of `make test`)
 	bash tests/restricted/run.sh $(if $(ALL),--all)
 
 test-pip:  ## each way to install with pip, and vgpu-demo from there without root

@@ -5,18 +5,20 @@ from __future__ import annotations
 import re
 import sys
 import tomllib
+from importlib import import_module
 from importlib.metadata import packages_distributions
 from pathlib import Path
 from urllib.parse import unquote
 
-import grimp
 import pytest
 from hatchling.metadata.core import ProjectMetadata
 from hatchling.plugin.manager import PluginManager
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from vgpu_kube.cel.matching import _NO_WHEEL_SINCE
 from vgpu_state import __version__
+from vgpu_testkit.optional_libraries import LIBRARIES, find_missing
 
 ROOT = Path(__file__).parents[2]
 FOLDERS = [source.parent for top in ("services/*", "shared/*", "tools/*", "simulator") for source in ROOT.glob(f"{top}/src")]
@@ -34,9 +36,17 @@ def packages(project: ProjectMetadata) -> set[Path]:
     return {Path(project.root, path) for path in project.hatch.build_targets["wheel"]["packages"]}
 
 
+def locked_for(python: str, lock: str) -> set[str]:
+    entries = map(Requirement, re.findall(r"^(\w.*) \\$", (ROOT / lock).read_text(), re.M))
+    environment = {"python_version": python, "python_full_version": f"{python}.0"}
+    return {entry.name for entry in entries if not entry.marker or entry.marker.evaluate(environment)}
+
+
 def test_every_import_is_a_declared_dependency() -> None:
     homes = {package.name: part for part in PARTS for package in packages(part)}
-    providers = {**packages_distributions(), **{package: [part.name] for package, part in homes.items()}}
+    providers = {module: [name] for module, name in LIBRARIES.items()} | dict(packages_distributions())
+    providers |= {package: [part.name] for package, part in homes.items()}
+    grimp = import_module("grimp")
     graph = grimp.build_graph(*homes, include_external_packages=True, cache_dir=None)
     graph.remove_module("vgpu_proto.cri")  # an alias for installations that have the simulator
     undeclared = set()
@@ -52,6 +62,7 @@ def test_every_import_is_a_declared_dependency() -> None:
 
 
 def test_only_the_kubectl_plugin_is_installed_without_the_clients_and_it_imports_none() -> None:
+    grimp = import_module("grimp")
     graph = grimp.build_graph("vgpu_kubectl", "vgpu_kube", "vgpu_state", include_external_packages=True, cache_dir=None)
     reached = {name.partition(".")[0] for name in graph.find_upstream_modules("vgpu_kubectl", as_package=True)}
     without = {
@@ -84,6 +95,24 @@ def test_dependency_is_ours_by_path_or_is_locked(project: ProjectMetadata) -> No
             assert unquote(requirement.url) == unquote(OURS[requirement.name].as_uri())  # hatchling quotes only spaces
         else:
             assert locked[requirement.name] in requirement.specifier, requirement
+
+
+@pytest.mark.parametrize(("python", "has_wheel"), [("3.14", True), ("3.15", False), ("3.16", False)])
+def test_only_the_images_require_the_cel_library_where_it_has_no_wheel(python: str, has_wheel: bool) -> None:
+    declared = [entry for project in (WHOLE, *PARTS) for entry in requirements(project) if entry.name == "cel-expr-python"]
+
+    assert [entry.marker.evaluate({"python_version": python}) for entry in declared] == [has_wheel] * 3
+    for lock in ("requirements.lock", "tools/kubectl-vgpu/requirements.lock"):
+        assert ("cel-expr-python" in locked_for(python, lock)) is has_wheel
+    assert (tuple(map(int, python.split("."))) < _NO_WHEEL_SINCE) is has_wheel
+    assert "cel-expr-python" in locked_for(python, "services/webhook/requirements.lock")
+
+
+def test_tests_are_left_out_only_for_a_library_that_the_lock_omits_on_this_python() -> None:
+    missing = set(find_missing().values())
+
+    assert set(LIBRARIES.values()) <= locked_for("3.14", "requirements.lock") - locked_for("3.16", "requirements.lock")
+    assert missing & locked_for("{}.{}".format(*sys.version_info), "requirements.lock") == set()
 
 
 def test_all_projects_read_the_one_version() -> None:

@@ -8,10 +8,10 @@ import sys
 from collections import Counter, defaultdict
 from functools import cache
 from graphlib import TopologicalSorter
+from importlib import import_module
 from itertools import accumulate
 from pathlib import Path
 
-import grimp
 import pytest
 
 ROOT = Path(__file__).parents[2]
@@ -92,6 +92,7 @@ def test_no_lock_file_carries_an_address() -> None:
 
 
 def test_import_contracts_hold() -> None:
+    import_module("grimp")  # lint-imports needs it, and not every Python has it
     lint_imports = Path(sys.executable).with_name("lint-imports")
 
     result = subprocess.run([lint_imports], cwd=ROOT, capture_output=True, text=True, check=False)
@@ -108,7 +109,7 @@ def module_names() -> list[str]:
 def test_no_module_is_part_of_an_import_cycle() -> None:
     """Then each can be imported first. Importing a module also runs the `__init__.py` of its packages."""
     packages = {name.partition(".")[0] for name in module_names()}
-    graph = grimp.build_graph(*packages, exclude_type_checking_imports=True, cache_dir=None)
+    graph = import_module("grimp").build_graph(*packages, exclude_type_checking_imports=True, cache_dir=None)
     order: TopologicalSorter[str] = TopologicalSorter()
     for module in graph.modules:
         for imported in graph.find_modules_directly_imported_by(module):

@@ -12,8 +12,11 @@ SAMPLE=(
   tests/unit/demo/test_{app,report,requirements}.py
   tests/unit/dra/library/test_library_probe.py
   tests/unit/gpus/test_mps_processes.py
-  tests/unit/kubectl/test_api.py
+  tests/unit/kubectl/selftest/test_probe.py::test_sigterm_just_before_a_wait_is_not_lost
+  tests/unit/kubectl/selftest/test_trials.py::test_process_that_hangs_or_crashes_names_its_last_call
+  tests/unit/kubectl/{test_api,why/test_without_cel}.py
   tests/unit/runtime/test_mount_tree.py
+  tests/unit/webhook/test_selectors.py
 )
 
 case "$*" in
@@ -27,7 +30,7 @@ trap 'rm -rf "$scratch"' EXIT
 home="$scratch/Zoë's $(printf 'long path %.0s' {1..12})项目"
 mkdir -p "$home"/{checkout,tmp}
 micromamba create --quiet --yes --always-copy --no-pyc --prefix "$scratch/python" --override-channels --channel conda-forge \
-  "python=${PYTHON_VERSION:-3.14}"
+  "python=${PYTHON_VERSION:-3.15}"
 
 # The compiled programs are copied to save time. make rebuilds those that are stale.
 { git ls-files -z --cached --others --exclude-standard && printf '%s\0' .git build/native; } |
@@ -58,5 +61,7 @@ if [ "$*" = --all ]; then
 else
   restricted docker make venv
   demo docker
+  restricted docker make --silent plugin
+  restricted docker .venv/bin/python build/kubectl-vgpu --version
   restricted docker .venv/bin/python -m pytest -n 2 -m "not privileged" "${SAMPLE[@]}"
 fi

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto, FileDescriptorSet
-from grpc_tools import protoc  # type: ignore[import-untyped]
 
 from vgpu_monitor.metrics import make_registry
 from vgpu_state import usage
@@ -68,6 +67,7 @@ def rpcs() -> Iterator[str]:
     """RPCs, message fields and enum values, with their wire numbers."""
     for proto in source.ROOT.glob("shared/proto/protos/*/*.proto"):
         with tempfile.NamedTemporaryFile() as compiled:
+            protoc = importlib.import_module("grpc_tools.protoc")  # not every Python has it
             assert protoc.main(["protoc", f"-I{proto.parent}", f"-o{compiled.name}", str(proto)]) == 0
             (file,) = FileDescriptorSet.FromString(compiled.read()).file
         entries = [entry for message in file.message_type for entry in _fields(message)]

@@ -44,7 +44,8 @@ class Zygote:
     def __init__(self, modules: Iterable[str], *, environment: Mapping[str, str] | None = None) -> None:
         """Creates a zygote with `environment` added to this process's. Its children inherit its preloaded libraries."""
         self._modules = tuple(modules)
-        self._environment = {**os.environ, "PYTHONPATH": str(_SUPPORT), **(environment or {})}
+        path = os.pathsep.join(filter(None, (str(_SUPPORT), os.environ.get("PYTHONPATH"))))
+        self._environment = {**os.environ, "PYTHONPATH": path, **(environment or {})}
         self._codes: dict[int, int] = {}
         self._lock = threading.Lock()
 

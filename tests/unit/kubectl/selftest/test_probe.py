@@ -24,7 +24,10 @@ _PROBE = [sys.executable, "-m", "vgpu_selftest", str(_LIMIT)]
 _LATE_SIGTERM = """
 int kill(int, int), getpid(void);
 void *dlsym(void *, const char *);
-int CALL(long a, long b, long c) { kill(getpid(), 15); return ((int (*)(long, long, long))dlsym((void *)-1, "CALL"))(a, b, c); }
+int CALL(long a, long b, long c, long d) {
+  kill(getpid(), 15);
+  return ((int (*)(long, long, long, long))dlsym((void *)-1, "CALL"))(a, b, c, d);
+}
 """
 
 
@@ -145,13 +148,17 @@ def test_a_call_that_hangs_fails_its_own_check(t4: Node, library: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("command", "call", "hangs"),
-    [(_PROBE, "pause", False), (_PROBE, "poll", True), ([sys.executable, *_WAIT[1:]], "sigwait", False)],
+    ("command", "calls", "hangs"),
+    [
+        (_PROBE, ["pause"], False),
+        (_PROBE, ["poll", "ppoll"], True),  # Python 3.15 calls the latter
+        ([sys.executable, *_WAIT[1:]], ["sigwait"], False),
+    ],
     ids=["after-the-last-step", "while-a-worker-hangs", "companion"],
 )
-def test_sigterm_just_before_a_wait_is_not_lost(t4: Node, command: list[str], call: str, hangs: bool) -> None:
+def test_sigterm_just_before_a_wait_is_not_lost(t4: Node, command: list[str], calls: list[str], hangs: bool) -> None:
     sender = t4.root / "late-sigterm.so"
-    source = _LATE_SIGTERM.replace("CALL", call)
+    source = "".join(_LATE_SIGTERM.replace("CALL", call) for call in calls)
     subprocess.run(["gcc", "-shared", "-fPIC", "-xc", "-o", sender, "-"], input=source, text=True, check=True)
     if hangs:
         t4.hang("cuInit")

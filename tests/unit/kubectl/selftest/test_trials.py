@@ -183,6 +183,8 @@ def test_a_trial_that_hangs_times_out(container: ProbeContainer) -> None:
     assert (check.result, check.message.partition(" (last call: ")[0]) == ("fail", "the CUDA process stopped responding for 1 s")
 
 
+# A worker of pytest-xdist has threads. Python 3.15 raises this warning as the filters say; older versions drop it.
+@pytest.mark.filterwarnings("ignore:.*use of fork.. may lead to deadlocks:DeprecationWarning")
 @pytest.mark.parametrize(
     ("fault", "timeout_s", "message"),
     [

@@ -6,6 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 import yaml
 
 from vgpu_kube.cel.matching import _own_selector, class_selector
@@ -16,6 +17,7 @@ import sys
 sys.modules["cel_expr_python"] = None
 from vgpu_testkit.kubectl.documents import claim
 from vgpu_testkit.kubectl.scheduling import *
+sys.version_info = (3, int(sys.argv[1]))
 cluster = snapshot_of(published("node-a", l4(0), l4(5)), [claim("a", "holder", device="gpu-5")])
 for condition in ("minor == 0", "minor == 5", "minor > 4"):
     found = verdict(cluster, claim_for(share(1, 1, f"{ATTRIBUTES}.{condition}")))
@@ -28,17 +30,24 @@ print(*(evaluate([f"{ATTRIBUTES}.profile == '{one}'"], mig) for one in ("1g.10gb
 _ROOT = Path(__file__).parents[4]
 
 
-def test_own_selectors_work_and_others_name_the_library() -> None:
+@pytest.mark.parametrize(
+    ("minor", "advice"),
+    [
+        ("14", "run `python3 -m pip install cel-expr-python`"),
+        ("15", "install the plugin with pip on a Python before 3.15"),
+    ],
+)
+def test_own_selectors_work_and_others_name_the_library(minor: str, advice: str) -> None:
     done = subprocess.run(
-        [sys.executable, "-c", _PROGRAM], cwd=_ROOT / "tests/support", capture_output=True, text=True, check=True
+        [sys.executable, "-c", _PROGRAM, minor], cwd=_ROOT / "tests/support", capture_output=True, text=True, check=True
     )
 
     assert done.stdout.splitlines() == [
         "True",
         "False default/holder",
         "None",
-        "cannot evaluate the selectors of request r0: the CEL library is not installed; run "
-        "`python3 -m pip install cel-expr-python` (see docs/use/why.md#selectors)",
+        "cannot evaluate the selectors of request r0: the CEL library is not installed; "
+        f"{advice} (see docs/use/why.md#selectors)",
         "True False",
     ]
 

@@ -24,7 +24,7 @@ _MAX_PROGRAMS = 256  # one may take 500 KiB
 _MAX_RESULTS = 1 << 15
 _OURS = f"device.attributes['{driver.NAME}']"
 _PROFILE_SELECTOR = re.compile(rf"{re.escape(_OURS)}\.profile == '([a-z0-9.+-]+)'")
-_NO_LIBRARY = "the CEL library is not installed; run `python3 -m pip install cel-expr-python` (see docs/use/why.md#selectors)"
+_NO_WHEEL_SINCE = (3, 15)  # as the marker in pyproject.toml
 
 
 @dataclass(frozen=True, eq=False, slots=True)
@@ -179,7 +179,7 @@ def _compile(selector: str) -> Program | Unknown:
     try:
         from vgpu_kube.cel.library import Program
     except ImportError:
-        return Unknown(_NO_LIBRARY)
+        return Unknown(f"the CEL library is not installed; {_advise_library()} (see docs/use/why.md#selectors)")
     try:
         program = Program(selector)
         nodes = list(program.tree.walk())
@@ -190,3 +190,9 @@ def _compile(selector: str) -> Program | Unknown:
     if loops > 1 or (loops and any(node.calls("matches", "split") for node in nodes)):
         return Unknown("it has several loops, or a loop and `matches` or `split`")
     return program
+
+
+def _advise_library() -> str:
+    if sys.version_info < _NO_WHEEL_SINCE:
+        return "run `python3 -m pip install cel-expr-python`"
+    return "install the plugin with pip on a Python before {}.{}".format(*_NO_WHEEL_SINCE)
