@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_kube.cel.matching import matches
+from vgpu_kube.cel.matching import Unknown, evaluate, matches, read_device
 from vgpu_kube.requests.hardware import read_slice
 from vgpu_testkit.webhook.slices import gpu, slice_of
 
@@ -32,6 +32,16 @@ _SHARE, _WHOLE = read_slice(slice_of("node-a", gpu(3))).devices
         (f"{_OURS}.driverVersion.compareTo(semver('550.90.7')) == 0", True),
         (f"{_OURS}.driverVersion.major() == 550", True),
         ("device.attributes['resource.kubernetes.io'].numaNode == 0", True),
+        (f"{_OURS}.type.includes('vgpu')", True),
+        (f"{_OURS}.productName.includes('H100')", False),  # it compares whole values
+        (f"{_OURS}.minor.includes(3) && {_OURS}.driverVersion.includes(semver('550.90.7'))", True),
+        (f"[1, 3].includes({_OURS}.minor) && !['a'].includes('b') && true.includes(true)", True),
+        ("[dyn(true), dyn('1')].includes(1)", False),
+        (f"{_MEMORY}.asInteger() == 85520809984 && {_MEMORY}.isInteger()", True),
+        (f"{_MEMORY}.asInteger() < quantity('80G').asInteger()", False),
+        (f"{_MEMORY}.asApproximateFloat() > quantity('79.5Gi').asApproximateFloat()", True),
+        (f"{_OURS}.driverVersion.compareTo(semver('550.90', true)) == 1", True),
+        ("semver('v01.00', true) == semver('1.0.0') && semver('8', true) == semver('8.0.0', false)", True),
     ],
 )
 def test_a_selector_says_what_the_scheduler_would_say(selector: str, expected: bool) -> None:
@@ -48,10 +58,35 @@ def test_a_selector_says_what_the_scheduler_would_say(selector: str, expected: b
         pytest.param(f"{_LIST}.all(a, {_LIST}.all(b, {_LIST}.all(c, a + b + c > 0)))", id="27000 steps"),
         pytest.param(f"{_LIST}.all(a, 'a'.matches('((a{{30}}){{30}})'))", id="a large pattern again and again"),
         pytest.param(f"{_OURS}.driverVersion.isLessThan(semver('next'))", id="a malformed version"),
+        pytest.param("semver('8.0', false).major() == 8", id="a short version that is not normalized"),
+        pytest.param("semver('8.0.0-rc', true).major() == 8", id="a pre-release"),
+        pytest.param("quantity('1.5Gi').asInteger() > 0", id="a whole number that Kubernetes does not convert"),
+        pytest.param("quantity('1000m').isInteger()", id="a whole number of thousandths"),
+        pytest.param("quantity('100Ti').asInteger() > 0", id="a quantity with too many digits"),
+        pytest.param(f"{[0] * 48 + [1]}.includes(1)", id="a list that is too long for includes"),
     ],
 )
 def test_what_cannot_be_said_is_not_known(selector: str) -> None:
     assert matches([selector], _SHARE.known) is None
+
+
+@pytest.mark.parametrize(
+    ("selector", "reason"),
+    [
+        (f"{_OURS}.productName.find('H[0-9]+') == 'H100'", "its use of `find` is not supported"),
+        ("sets.contains([1], [1])", "its use of `sets` is not supported"),
+        ("quantity('1.5Gi').isInteger()", "`asInteger` and `isInteger` are supported only beside whole quantities, such as 8Gi"),
+    ],
+)
+def test_reason_names_what_is_not_supported(selector: str, reason: str) -> None:
+    assert evaluate([selector], _SHARE.known) == Unknown(reason)
+
+
+def test_includes_searches_a_list_attribute() -> None:
+    device = read_device("nic", {"attributes": {"modes": {"strings": ["a", "b"]}, "firmware": {"versions": ["1.2.3"]}}})
+    conditions = ("modes.includes('b')", "modes.includes('c')", "firmware.includes(semver('1.2.3'))")
+
+    assert [evaluate([f"device.attributes['nic'].{condition}"], device) for condition in conditions] == [True, False, True]
 
 
 def test_what_is_known_counts_beside_what_is_not() -> None:

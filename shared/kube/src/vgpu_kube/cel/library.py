@@ -7,7 +7,7 @@ Source: k8s.io/dynamic-resource-allocation/cel/compile.go and k8s.io/apiserver/p
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 
 from cel_expr_python import cel
@@ -17,6 +17,9 @@ from vgpu_kube.cel.syntax import decode_tree
 from vgpu_kube.quantity import parse_exactly
 
 _VERSION, _QUANTITY = cel.Type.BYTES, cel.Type.DOUBLE
+_SCALARS = (cel.Type.BOOL, cel.Type.INT, cel.Type.STRING, _VERSION)  # the types of attributes
+_MAX_INCLUDED = 48  # ResourceSliceMaxAttributeValuesPerDevice
+_MAX_INTEGER = 2**46  # Kubernetes converts a larger quantity only in some spellings, and a float has none.
 _NO_KEY = "NOT_FOUND: Key not found in map : "
 
 
@@ -50,7 +53,24 @@ def _environment() -> cel.Env:
         extensions=[ext_bindings.ExtBindings(), ext_optional.ExtOptional(), ext_strings.ExtStrings()],
         functions=[
             _function("quantity", _overload(_quantity, cel.Type.STRING, is_member=False)),
-            _function("semver", _overload(_semver, cel.Type.STRING, is_member=False)),
+            _function("asApproximateFloat", _overload(float, _QUANTITY)),
+            _function("asInteger", _overload(_integer, _QUANTITY)),
+            _function("isInteger", _overload(lambda quantity: _integer(quantity) == quantity, _QUANTITY)),
+            _function(
+                "semver",
+                _overload(_semver, cel.Type.STRING, is_member=False),
+                _overload(
+                    lambda text, normalizes: _semver(_normalized(text) if normalizes else text),
+                    cel.Type.STRING,
+                    cel.Type.BOOL,
+                    is_member=False,
+                ),
+            ),
+            _function(
+                "includes",
+                *(_overload(lambda value, wanted: value == wanted, scalar, scalar) for scalar in _SCALARS),
+                *(_overload(_includes, cel.Type.LIST, scalar) for scalar in _SCALARS),
+            ),
             _comparison("compareTo", lambda left, right: (left > right) - (left < right)),
             _comparison("isGreaterThan", lambda left, right: left > right),
             _comparison("isLessThan", lambda left, right: left < right),
@@ -82,6 +102,25 @@ def _overload(impl: Callable[..., object], *parameters: cel.Type, is_member: boo
 
 def _quantity(text: str) -> float:
     return float(parse_exactly(text, field="quantity"))
+
+
+def _integer(quantity: float) -> int:
+    if not quantity.is_integer() or abs(quantity) >= _MAX_INTEGER:
+        raise ValueError(f"{quantity:g} may not be an integer for Kubernetes")
+    return int(quantity)
+
+
+def _includes(values: Sequence[object], wanted: object) -> bool:
+    if len(values) > _MAX_INCLUDED:
+        raise ValueError(f"includes accepts at most {_MAX_INCLUDED} values")
+    # In Python, but not in CEL, true equals 1.
+    return any(value == wanted and isinstance(value, bool) == isinstance(wanted, bool) for value in values)
+
+
+def _normalized(version: str) -> str:
+    """Returns the version with three parts, and without a `v` or leading zeros: v08.1 becomes 8.1.0."""
+    parts = [part[:-1].lstrip("0") + part[-1:] for part in version.removeprefix("v").split(".")]
+    return ".".join(parts + ["0"] * (3 - len(parts)))
 
 
 def _semver(text: str) -> bytes:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 import sys
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any
@@ -24,6 +24,8 @@ _MAX_PROGRAMS = 256  # one may take 500 KiB
 _MAX_RESULTS = 1 << 15
 _OURS = f"device.attributes['{driver.NAME}']"
 _PROFILE_SELECTOR = re.compile(rf"{re.escape(_OURS)}\.profile == '([a-z0-9.+-]+)'")
+_UNDECLARED = re.compile(r"undeclared reference to '([\w.]+)'")
+_WHOLE_QUANTITY = re.compile(r"[0-9]+([KMGT]i|[kMGT])?")
 _NO_WHEEL_SINCE = (3, 15)  # as the marker in pyproject.toml
 
 
@@ -101,6 +103,8 @@ def tree_of(selector: str) -> Expr:
 
 
 def _value(typed: Mapping[str, Any]) -> object:
+    if "versions" in typed:
+        return [version.encode() for version in typed["versions"]]
     value = typed["version"].encode() if "version" in typed else next(iter(typed.values()), None)
     return sys.intern(value) if isinstance(value, str) else value
 
@@ -184,12 +188,23 @@ def _compile(selector: str) -> Program | Unknown:
         program = Program(selector)
         nodes = list(program.tree.walk())
     except RuntimeError as error:
-        return Unknown(f"CEL reports: {str(error).splitlines()[0]}")
+        summary = str(error).splitlines()[0]
+        undeclared = _UNDECLARED.search(summary)
+        return Unknown(f"its use of `{undeclared[1]}` is not supported" if undeclared else f"CEL reports: {summary}")
+    return _rule_out(nodes) or program
+
+
+def _rule_out(nodes: Sequence[Expr]) -> Unknown | None:
+    """Returns why a selector with these syntax nodes is not evaluated, although it compiles."""
     # Such a selector could take seconds, during which the webhook could serve no other request.
     loops = sum(node.form == "loop" for node in nodes)
     if loops > 1 or (loops and any(node.calls("matches", "split") for node in nodes)):
         return Unknown("it has several loops, or a loop and `matches` or `split`")
-    return program
+    # For Kubernetes, 1536Mi is an integer and 1.5Gi is not. Our quantities do not keep their spelling.
+    spellings = (str(node.children[0].value) for node in nodes if node.calls("quantity"))
+    if any(node.calls("asInteger", "isInteger") for node in nodes) and not all(map(_WHOLE_QUANTITY.fullmatch, spellings)):
+        return Unknown("`asInteger` and `isInteger` are supported only beside whole quantities, such as 8Gi")
+    return None
 
 
 def _advise_library() -> str:

@@ -50,6 +50,10 @@ class Request:
     def select(self, devices: Iterable[PoolDevice]) -> list[PoolDevice]:
         return [device for device in devices if self.evaluate(device) is True]
 
+    def unknown_reason(self, devices: Iterable[PoolDevice]) -> str:
+        """Returns why its selectors cannot be evaluated for one of the devices, or "". Such a device never counts as a match."""
+        return next((result.reason for result in map(self.evaluate, devices) if isinstance(result, matching.Unknown)), "")
+
     def consumption(self, device: PoolDevice) -> Amounts | None:
         """What the request consumes of the device. None if the device does not match, or is too small."""
         if device not in self._consumed:

@@ -8,7 +8,6 @@ from dataclasses import replace
 from functools import lru_cache
 
 from vgpu_kube import fields
-from vgpu_kube.cel.matching import Unknown
 from vgpu_kube.documents import Document
 from vgpu_kube.quantity import shown_gib
 from vgpu_kube.requests.asked import Kind
@@ -38,9 +37,9 @@ class PodClaims:
         if (allocated := allocate_uses(self._claims, devices, uses)) is not None:
             return allocated
         requests = (request for claim in self._claims for alternatives in claim for request in alternatives)
-        for result in (request.evaluate(device) for request in requests for device in devices):
-            if isinstance(result, Unknown):
-                raise Undecided(result.reason)
+        for request in requests:
+            if reason := request.unknown_reason(devices):
+                raise Undecided(reason)
         return None
 
     def explain_misfit(self, devices: Devices) -> str | None:

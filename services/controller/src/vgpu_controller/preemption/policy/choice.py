@@ -144,6 +144,8 @@ class _Choice:
             return _NO_NODES
         if any(self._plans.values()):  # on a node that may not be held
             return _BEHIND_OTHERS
+        if doubt := next(filter(None, map(NodeSearch.explain_doubt, self._searches)), ""):
+            return NoPreemption(doubt)
         for search in self._searches:
             for reason, exempt in self._exempt_pods(search):
                 if exempt and search.would_fit_without(exempt):

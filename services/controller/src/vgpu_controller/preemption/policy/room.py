@@ -35,6 +35,7 @@ class GpuRoom:
         self._node = node
         self._inventory = inventory
         self._planned = planned
+        self._undecided = ""  # why an allocation was given up
 
     @cached_property
     def selected(self) -> list[Gpu]:
@@ -50,6 +51,13 @@ class GpuRoom:
     def allocate_now(self, devices: Sequence[PoolDevice]) -> list[DeviceUse] | None:
         """Allocates the claims beside all present allocations."""
         return self._allocate((use for _, use in self._held), devices)
+
+    def explain_doubt(self) -> str:
+        """Returns why the scheduler may allocate claims that did not fit here, or ""."""
+        for request in self._demand.requests:
+            if reason := request.unknown_reason(self.devices):
+                return f"the controller cannot evaluate a selector of {request.asked.who} or of its DeviceClass: {reason}"
+        return f"the controller cannot predict the scheduler: {self._undecided}" if self._undecided else ""
 
     def all_holders(self) -> Uids:
         """Returns the pods that hold any of the GPUs."""
@@ -126,7 +134,8 @@ class GpuRoom:
     def _allocate(self, uses: Iterable[DeviceUse], devices: Sequence[PoolDevice]) -> list[DeviceUse] | None:
         try:
             return allocate_uses(self._demand.claims, devices, uses)
-        except Undecided:
+        except Undecided as reason:
+            self._undecided = str(reason)
             return None
 
 

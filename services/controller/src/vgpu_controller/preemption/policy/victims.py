@@ -166,6 +166,10 @@ class NodeSearch:
         """Returns whether the pod would fit if these pods could be preempted too."""
         return self._fits(self.lower | exempt) and self._has_room(self.lower | exempt, self._room.devices)
 
+    def explain_doubt(self) -> str:
+        """Returns why victims might make room although `plan_victims` has found none, or ""."""
+        return self._room.explain_doubt() if self.lowest_cost() and self._fits(self.lower) else ""
+
     def _sort_pods(self, until_s: float) -> tuple[Uids, Uids]:
         """Returns the pods that are leaving, and those that may be preempted."""
         now_s, highest = self._situation.now_s, min(self._demand.pod.priority, _SYSTEM_PRIORITY)
