@@ -13,7 +13,7 @@ LOCKS = ("services/requirements.lock", "services/dra-plugin/requirements.lock")
 
 def _entries(name: str) -> dict[str, str]:
     """The lines of each package: the version, and its hashes. On which Python it is needed depends on who needs it."""
-    entries = re.split(r"\n(?=\S)", re.sub(r" ; .*", "", (ROOT / name).read_text()).strip())
+    entries = re.split(r"\n(?=\S)", re.sub(r" ; .*(?= \\)", "", (ROOT / name).read_text()).strip())
     return {entry.partition("==")[0]: entry for entry in entries}
 
 
