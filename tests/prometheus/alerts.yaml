@@ -37,6 +37,23 @@ tests:
                 registry on node a is not ready. New GPU pods cannot run there.
               runbook: docs/operate/alerts.md#vgpuservicenotready
 
+  - name: a service that has lost the API server is named, although it is ready
+    interval: 1m
+    input_series:
+      - {series: 'vgpu_api_server_unreachable_seconds{node="a", container="dra-plugin"}', values: "0x9 0+60x10 0x10"}
+      # A restart of the API server.
+      - {series: 'vgpu_api_server_unreachable_seconds{node="b", container="webhook"}', values: "0x13 0+60x2 0x15"}
+    alert_rule_test:
+      - {alertname: VgpuApiServerUnreachable, eval_time: 14m}
+      - alertname: VgpuApiServerUnreachable
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: critical, node: a, container: dra-plugin}
+            exp_annotations:
+              summary: dra-plugin on node a has not reached the API server for 6m 0s.
+              runbook: docs/operate/alerts.md#vgpuapiserverunreachable
+      - {alertname: VgpuApiServerUnreachable, eval_time: 22m}
+
   - interval: 1m
     input_series:
       # One of the two has the session, until it ends. On node b neither answers any more.

@@ -11,6 +11,7 @@ from vgpu_device.mps.plans import decode_plans
 from vgpu_simulator import polling
 from vgpu_testkit.api.environment import cluster_environment
 from vgpu_testkit.api.server import ApiServer
+from vgpu_testkit.api.tls import check_outage_is_reported
 from vgpu_testkit.device.bench import GPU, DeviceBench
 from vgpu_testkit.kubelet.device_manager import DeviceManager
 
@@ -180,3 +181,13 @@ async def test_mps_daemons_and_gpu_labels_follow_the_label(bench: DeviceBench, a
     api.nodes.label(LABEL, "training")
     await until_shared("none", "1")
     assert decode_plans(plans.read_bytes()) == {}
+
+
+@pytest.mark.parametrize("needs_api_for", ["its pool", "its labels"])
+async def test_lost_api_server_is_reported_without_a_restart(bench: DeviceBench, request, tmp_path: Path, needs_api_for) -> None:
+    if needs_api_for == "its pool":
+        request.getfixturevalue("configs")
+    else:
+        bench.plugin.environment["VGPU_LABELS"] = "node"
+
+    await check_outage_is_reported(bench.plugin, tmp_path)

@@ -350,7 +350,7 @@ def _controller_pod(name, *, value="true", node="b", **metadata):
 
 async def _run_replica(server, monkeypatch, run_dir, before_stop=lambda: None):
     """Runs a replica for two seconds, and stops it as SIGTERM does."""
-    monkeypatch.setattr(app, "KubeApi", lambda _connect: server.client())
+    monkeypatch.setattr(app, "KubeApi", lambda _connect, **_: server.client())
     monkeypatch.setattr(app.memory, "freeze_heap", lambda: None)
     settings = config.parse_config(["--preemption=true", "--http-listen=", f"--run-dir={run_dir}"], {})
     stop = asyncio.Event()

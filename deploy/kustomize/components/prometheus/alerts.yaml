@@ -45,6 +45,14 @@ spec:
               nri-plugin is disconnected from the container runtime on node {{ $labels.node }}. Containers with a GPU share cannot
               start.
             runbook: docs/operate/alerts.md#vgpunrisessionaway
+        # The probes stay green during an outage of the API server. The metric has the duration, so the alert needs no `for`.
+        - alert: VgpuApiServerUnreachable
+          expr: max by (node, container) (vgpu_api_server_unreachable_seconds) >= 300
+          labels: {severity: critical}
+          annotations:
+            summary: >-
+              {{ $labels.container }} on node {{ $labels.node }} has not reached the API server for {{ $value | humanizeDuration }}.
+            runbook: docs/operate/alerts.md#vgpuapiserverunreachable
         # A series that is younger than an hour may have begun with the faults.
         - alert: VgpuLimitsMissing
           expr: >-

@@ -19,6 +19,7 @@ from vgpu_controller.placeholders import service as placeholders
 from vgpu_controller.preemption import cleanup
 from vgpu_controller.preemption.service import Preemption
 from vgpu_daemon import logs, memory, run
+from vgpu_daemon.api_outage import ApiOutage
 from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_kube.cluster.leader import Election
 from vgpu_kube.connection import KubeApi, connect
@@ -36,8 +37,8 @@ class App:
 
     def __init__(self, settings: Config) -> None:
         self._config = settings
-        self._api = KubeApi(partial(connect, user_agent=config.PROG))
         self._registry = CollectorRegistry()
+        self._api = KubeApi(partial(connect, user_agent=config.PROG), outage=ApiOutage(self._registry))
         self._election = Election(self._api, namespace=settings.namespace, name=config.PROG, identity=socket.gethostname())
         self._jobs = self._enabled_jobs()
         self._is_inactive = asyncio.Event()

@@ -145,7 +145,7 @@ class App:
     def _settings_source(self, *, on_change: Callable[[], None]) -> SettingsFile | PoolSettings:
         if self._config.named is None:
             return SettingsFile(self._config.config_file, self._config.parse, on_change=on_change)
-        return PoolSettings(self._config, self._config.named, on_change=on_change)
+        return PoolSettings(self._config, self._config.named, on_change=on_change, outage=self._metrics.api_outage)
 
     def _make_own_directory(self) -> None:
         try:
@@ -177,7 +177,7 @@ class App:
                 from vgpu_device.labels.node_labels import NodeLabels
                 from vgpu_kube.connection import KubeApi, connect
 
-                api = KubeApi(partial(connect, user_agent=config.PROG))
+                api = KubeApi(partial(connect, user_agent=config.PROG), outage=self._metrics.api_outage)
                 return LabelWriter(self._plan_labels, NodeLabels(api, self._config.node))
             case path:
                 return LabelWriter(self._plan_labels, FeaturesFile(Path(path)))

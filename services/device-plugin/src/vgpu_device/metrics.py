@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from prometheus_client import CollectorRegistry, Counter, Gauge
 
+from vgpu_daemon.api_outage import ApiOutage
 from vgpu_device.kubelet.device_list import ListedDevice
 
 
@@ -14,6 +15,7 @@ class Metrics:
 
     def __init__(self) -> None:
         self.registry = CollectorRegistry()
+        self.api_outage = ApiOutage(self.registry)
         self.devices = Gauge(
             "vgpu_device_plugin_devices",
             "Devices advertised to kubelet, by resource and health",

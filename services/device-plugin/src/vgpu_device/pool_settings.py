@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 import structlog
 
 from vgpu_daemon import backoff
+from vgpu_daemon.api_outage import ApiOutage
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.waiting import is_set_within
 from vgpu_device.config import PROG, Config
@@ -39,8 +40,11 @@ _MESSAGE_BYTES = 1024
 class PoolSettings:
     """The settings of the node's named configuration. It replaces `SettingsFile`, and has the same attributes."""
 
-    def __init__(self, config: Config, named: NamedConfigurations, *, on_change: Callable[[], None]) -> None:
+    def __init__(
+        self, config: Config, named: NamedConfigurations, *, on_change: Callable[[], None], outage: ApiOutage | None = None
+    ) -> None:
         self._node = config.node
+        self._outage = outage
         self._on_change = on_change
         files = ConfigFiles(directory=Path(named.directory), saved=config.saved_config)
         self._pool = PoolConfiguration(
@@ -84,7 +88,7 @@ class PoolSettings:
         from vgpu_kube.connection import KubeApi, connect
         from vgpu_kube.pools.label_watch import watch_label
 
-        self._api = KubeApi(partial(connect, user_agent=PROG))
+        self._api = KubeApi(partial(connect, user_agent=PROG), outage=self._outage)
         async with aclosing(watch_label(self._api, self._node, label)) as updates:
             async for update in updates:
                 yield update

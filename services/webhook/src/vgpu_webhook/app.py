@@ -14,6 +14,7 @@ from typing import Any, NoReturn
 import kubernetes_asyncio.config  # noqa: F401
 
 from vgpu_daemon import logs, memory, run
+from vgpu_daemon.api_outage import ApiOutage
 from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_kube.budgets import claim_amount
 from vgpu_kube.cluster.leader import Election
@@ -55,8 +56,8 @@ class App:
 
     def __init__(self, settings: Config) -> None:
         self._config = settings
-        self._api = KubeApi(partial(connect, user_agent=config.PROG))
         self._metrics = Metrics()
+        self._api = KubeApi(partial(connect, user_agent=config.PROG), outage=ApiOutage(self._metrics.registry))
         self._cluster = ClusterView(self._api)
         self._metrics.is_up_to_date.set_function(lambda: self._cluster.fault is None)
         self._entries = WebhookEntries(self._api)

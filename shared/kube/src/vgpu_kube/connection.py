@@ -22,6 +22,7 @@ import aiohttp
 import structlog
 
 from vgpu_daemon import memory, waiting
+from vgpu_daemon.api_outage import ApiOutage
 from vgpu_kube import protobuf
 from vgpu_kube.documents import Document as Document
 from vgpu_kube.errors import ApiResponseTooLarge, ApiUnavailable
@@ -29,6 +30,7 @@ from vgpu_kube.http.proxy import proxy_for
 from vgpu_kube.http.responses import decode_document, response_error
 from vgpu_kube.http.retry_after import MAX_RETRIES, plan_retry_s
 from vgpu_kube.http.server_clock import ServerClock
+from vgpu_kube.http.trust import TrustStore
 
 _log = structlog.get_logger()
 _T = TypeVar("_T")
@@ -37,6 +39,7 @@ _REQUEST_S = 10.0
 _MAX_BYTES = 10 << 20  # etcd stores objects of up to 1.5 MiB, and JSON may escape each byte as six
 _PAGE = 100
 _CONTENT_TYPES: Mapping[str, str] = {"PATCH": "application/merge-patch+json"}
+_OUTAGE_STATUSES = (401, 502, 503, 504)  # the credentials are no longer accepted, or only a load balancer has responded
 
 
 async def connect(
@@ -47,7 +50,7 @@ async def connect(
     `user_agent` is this program's name in the API server's audit log and in managedFields.
 
     Raises:
-        ApiUnavailable: there is neither a service account nor a kubeconfig.
+        ApiUnavailable: there is neither a service account nor a kubeconfig, or their certificates cannot be used.
     """
     await asyncio.to_thread(importlib.import_module, "kubernetes_asyncio.config")
     from kubernetes_asyncio import client, config
@@ -57,38 +60,73 @@ async def connect(
         config.load_incluster_config(configuration)  # type: ignore[no-untyped-call]
     except config.ConfigException:
         try:
-            await config.load_kube_config(kubeconfig and str(kubeconfig), client_configuration=configuration)
+            async with asyncio.timeout(_REQUEST_S):  # it may run a credential plugin
+                await config.load_kube_config(kubeconfig and str(kubeconfig), client_configuration=configuration)
+        except TimeoutError as exc:
+            raise ApiUnavailable(f"cannot configure the API server connection: no credentials within {_REQUEST_S:g}s") from exc
         except config.ConfigException as exc:
             raise ApiUnavailable(
                 f"cannot configure the API server connection: {exc} (run in a cluster, or set KUBECONFIG)"
             ) from exc
     configuration.proxy = configuration.proxy or proxy_for(configuration.host or "", os.environ)
+    trust = _trust_store(configuration)
+    configuration.ssl_ca_cert = None  # the client's own context is not used, and it rejects some files that Go accepts
     api = client.ApiClient(configuration)
     api.user_agent = user_agent
-    _ignore_environment(api.rest_client)
+    api.rest_client.pool_manager = _Session(api.rest_client.pool_manager, trust)
     memory.freeze_heap()
     return api
 
 
-def _ignore_environment(rest: Any) -> None:
-    """Stops the client from reading the environment at each request.
+def _trust_store(configuration: Any) -> TrustStore | None:
+    """Returns what to trust, or None if the kubeconfig has `insecure-skip-tls-verify` or a server without TLS."""
+    if not (configuration.verify_ssl and configuration.host.startswith("https")):
+        return None
+    certificate = (configuration.cert_file, configuration.key_file) if configuration.cert_file else None
+    try:
+        return TrustStore(Path(configuration.ssl_ca_cert) if configuration.ssl_ca_cert else None, client_certificate=certificate)
+    except (OSError, ValueError) as exc:
+        raise ApiUnavailable(f"cannot load the certificates for the API server: {exc}") from exc
 
-    kubernetes-asyncio makes aiohttp look for a .netrc file and for a proxy at each request, on a thread. That is a fifth of the
-    cost of a Prepare. And a .netrc file that names the API server's host would make every request with a token fail.
+
+class _Session:
+    """Replaces the aiohttp session of kubernetes-asyncio, which builds its TLS context only once.
+
+    That session also looks for a .netrc file and for a proxy at each request, on a thread. That is a fifth of the cost of a
+    Prepare. And a .netrc file that names the API server's host would make every request with a token fail.
     """
-    connector = rest.pool_manager.connector
-    rest.pool_manager.detach()
-    rest.pool_manager = aiohttp.ClientSession(connector=connector)
+
+    def __init__(self, replaced: aiohttp.ClientSession, trust: TrustStore | None) -> None:
+        self._session = aiohttp.ClientSession(connector=replaced.connector)
+        self._trust = trust
+        replaced.detach()
+
+    async def request(self, **arguments: Any) -> aiohttp.ClientResponse:
+        """Sends a request. aiohttp pools connections by context, so none that a removed CA verified gets a new request."""
+        if self._trust is None:
+            return await self._session.request(**arguments)
+        *contexts, last = self._trust.contexts()
+        for context in contexts:
+            try:
+                return await self._session.request(**arguments, ssl=context)
+            except aiohttp.ClientConnectorCertificateError:
+                self._trust.demote(context)
+        return await self._session.request(**arguments, ssl=last)
+
+    async def close(self) -> None:
+        await self._session.close()
 
 
 class KubeApi:
     """Requests to one API server. The client is made by `partial(connect, user_agent="…")` when it is first needed.
 
     A throttled request is retried after `Retry-After`, unless that would outlast the caller's `waiting.deadline`.
+    `outage` is told whether each request has reached the API server.
     """
 
-    def __init__(self, connect: Callable[[], Awaitable[Any]]) -> None:
+    def __init__(self, connect: Callable[[], Awaitable[Any]], *, outage: ApiOutage | None = None) -> None:
         self._connect = connect
+        self._outage = outage or ApiOutage()
         self._client: Any = None
         self._connecting = asyncio.Lock()
         self._clock = ServerClock()
@@ -125,9 +163,9 @@ class KubeApi:
         try:
             return await _with_retries(partial(self._read, method, path, query=query, body=body))
         except TimeoutError as exc:
-            raise ApiUnavailable(f"API server unreachable: {method} {path} timed out after {_REQUEST_S:g}s") from exc
+            raise self._unreachable(f"API server unreachable: {method} {path} timed out after {_REQUEST_S:g}s") from exc
         except (OSError, aiohttp.ClientError) as exc:
-            raise ApiUnavailable(f"API server unreachable: {str(exc) or type(exc).__name__}") from exc
+            raise self._unreachable(f"API server unreachable: {str(exc) or type(exc).__name__}") from exc
 
     async def pages(self, path: str, *, query: Mapping[str, str] | None = None) -> AsyncGenerator[Document, None]:
         """Yields a consistent list of all objects at `path`, page by page. Pages get smaller if the objects are large.
@@ -172,15 +210,20 @@ class KubeApi:
                         raise response_error(int(status.get("code") or 500), json.dumps(status).encode(), what=what)
                     yield event
         except TimeoutError as exc:
-            raise ApiUnavailable(f"watch interrupted: {path} timed out") from exc
+            raise self._unreachable(f"watch interrupted: {path} timed out") from exc
         except (OSError, aiohttp.ClientError) as exc:
-            raise ApiUnavailable(f"watch interrupted: {str(exc) or type(exc).__name__}") from exc
+            raise self._unreachable(f"watch interrupted: {str(exc) or type(exc).__name__}") from exc
 
     async def close(self) -> None:
         if self._client is not None:
             await self._client.close()
 
+    def _unreachable(self, message: str) -> ApiUnavailable:
+        self._outage.note_failure()
+        return ApiUnavailable(message)
+
     async def _read(self, method: str, path: str, *, query: Mapping[str, str] | None, body: Document | bytes | None) -> bytes:
+        await self._connected()  # outside the timeout: on a node that is short of CPU, the import alone can exceed it
         async with asyncio.timeout(_REQUEST_S), await self._send(method, path, query=query, body=body) as response:
             return await _body(response.content, what=f"{method} {path}")
 
@@ -205,6 +248,10 @@ class KubeApi:
             _preload_content=False,
             _request_timeout=limit,
         )
+        if response.status in _OUTAGE_STATUSES:
+            self._outage.note_failure()
+        else:
+            self._outage.end()
         if response.status < 300:
             self._clock.note(response.headers.get("Date", ""))
             return response
@@ -220,7 +267,11 @@ class KubeApi:
     async def _connected(self) -> Any:
         async with self._connecting:
             if self._client is None:
-                self._client = await self._connect()
+                try:
+                    self._client = await self._connect()
+                except ApiUnavailable:
+                    self._outage.note_failure()
+                    raise
         return self._client
 
 

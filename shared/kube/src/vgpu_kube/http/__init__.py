@@ -1,1 +1,1 @@
-"""The rules of HTTP requests to the API server, without a client: proxies, responses and retries."""
+"""The rules of HTTP requests to the API server, without a client: proxies, trust, responses and retries."""

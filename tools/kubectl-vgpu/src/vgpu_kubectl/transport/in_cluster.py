@@ -7,11 +7,12 @@ import ssl
 from base64 import b64encode
 from collections.abc import Mapping
 from contextlib import suppress
-from http.client import HTTPSConnection
+from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
 from urllib.parse import unquote_to_bytes, urlsplit
 
 from vgpu_kube.http.proxy import proxy_for
+from vgpu_kube.http.trust import TrustStore
 from vgpu_kubectl.transport.errors import ApiFailed
 
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
@@ -27,15 +28,20 @@ class InCluster:
 
     def __init__(self, directory: Path = SERVICE_ACCOUNT) -> None:
         self._directory = directory
-        self._context = ssl.create_default_context(cadata=self._read("ca.crt"))
+        try:
+            self._trust = TrustStore(directory / "ca.crt")
+        except OSError as exc:
+            raise _not_mounted(exc) from exc
+        except ValueError as exc:
+            raise ApiFailed(f"{exc}; check the ConfigMap kube-root-ca.crt of this pod's namespace") from exc
 
     def connect(self, timeout_s: float) -> HTTPSConnection:
         host, port = os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])
         proxy = proxy_for(f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}", os.environ)
         if proxy is None:
-            return HTTPSConnection(host, port, timeout=timeout_s, context=self._context)
+            return _Connection(host, port, timeout_s=timeout_s, trust=self._trust, server=host)
         proxy_host, proxy_port, headers = _parse_proxy(proxy, server=host)
-        connection = HTTPSConnection(proxy_host, proxy_port, timeout=timeout_s, context=self._context)
+        connection = _Connection(proxy_host, proxy_port, timeout_s=timeout_s, trust=self._trust, server=host)
         connection.set_tunnel(host, port, headers)
         return connection
 
@@ -50,9 +56,34 @@ class InCluster:
         try:
             return (self._directory / name).read_text().strip()
         except OSError as exc:
-            raise ApiFailed(
-                f"cannot read {exc.filename}: {exc.strerror}; set automountServiceAccountToken on this pod, or install kubectl"
-            ) from exc
+            raise _not_mounted(exc) from exc
+
+
+class _Connection(HTTPSConnection):
+    """A connection to `server`, which one of the store's contexts must verify. `host` and `port` may be those of a proxy."""
+
+    def __init__(self, host: str, port: int, *, timeout_s: float, trust: TrustStore, server: str) -> None:
+        self._trust, self._server, self._contexts = trust, server, trust.contexts()
+        super().__init__(host, port, timeout=timeout_s, context=self._contexts[0])
+
+    def connect(self) -> None:
+        *contexts, last = self._contexts
+        for context in contexts:
+            try:
+                return self._connect_with(context)
+            except ssl.SSLCertVerificationError:
+                self._trust.demote(context)
+        return self._connect_with(last)
+
+    def _connect_with(self, context: ssl.SSLContext) -> None:
+        HTTPConnection.connect(self)
+        self.sock = context.wrap_socket(self.sock, server_hostname=self._server)
+
+
+def _not_mounted(error: OSError) -> ApiFailed:
+    return ApiFailed(
+        f"cannot read {error.filename}: {error.strerror}; set automountServiceAccountToken on this pod, or install kubectl"
+    )
 
 
 def _parse_proxy(url: str, *, server: str) -> tuple[str, int, dict[str, str]]:
