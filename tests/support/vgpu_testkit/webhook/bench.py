@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import yaml
 
+from vgpu_kube.connection import KubeApi
 from vgpu_testkit.virtual_time import VirtualTime
 from vgpu_testkit.webhook.api_server import ApiServer, Object
 from vgpu_webhook.cluster.view import ClusterView
@@ -28,6 +30,20 @@ class Bench:
         self._tasks: list[asyncio.Task[None]] = []
         for device_class in _CLASSES:
             self.server.put("deviceclasses", device_class)
+
+    def slow_api(self, delay_s: Callable[[], float]) -> KubeApi:
+        """Returns a client whose requests take this long. Its watches are not delayed."""
+
+        async def call_api(*arguments: Any, **keywords: Any) -> object:
+            if ("watch", "true") not in keywords["query_params"]:
+                await self.time.advance(delay_s())
+            self.server.requests.clear()  # they are not a flood
+            return await self.server.call_api(*arguments, **keywords)
+
+        async def connect() -> SimpleNamespace:
+            return SimpleNamespace(call_api=call_api)
+
+        return KubeApi(connect)
 
     async def start(self, work: Mapping[str, Coroutine[Any, Any, None]]) -> None:
         """Runs the work until the test ends, and returns when it is idle."""

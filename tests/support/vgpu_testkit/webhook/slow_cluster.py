@@ -12,12 +12,10 @@ from dataclasses import replace
 from functools import partial
 from itertools import count
 from pathlib import Path
-from typing import Any
 
 import yaml
 
 from vgpu_daemon import waiting
-from vgpu_kube.connection import KubeApi
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.budgets import CLAIM_CONTROLLER, start_replica
 from vgpu_testkit.webhook.legacy import patched
@@ -64,7 +62,7 @@ class SlowCluster:
         self._numbers = count()
 
     async def start(self, replicas: int = 2) -> None:
-        bench, api = self._bench, KubeApi(self._connect)
+        bench, api = self._bench, self._bench.slow_api(self._draw_delay_s)
         await bench.start_view()
         for _ in range(replicas):
             budget, usage = await start_replica(bench, api), QuotaUsage(api, bench.view, SETTINGS, unit_mib=1)
@@ -100,15 +98,8 @@ class SlowCluster:
             return within_s
         return self._bench.time.since(began_s)
 
-    async def call_api(self, *arguments: Any, **keywords: Any) -> object:
-        """Delays a request of a replica."""
-        if ("watch", "true") not in keywords["query_params"]:
-            await self._bench.time.advance(self.delay_s * self._dice.uniform(1 - self._jitter, 1 + self._jitter))
-        self._bench.server.requests.clear()  # they are not a flood
-        return await self._bench.server.call_api(*arguments, **keywords)
-
-    async def _connect(self) -> SlowCluster:
-        return self
+    def _draw_delay_s(self) -> float:
+        return self.delay_s * self._dice.uniform(1 - self._jitter, 1 + self._jitter)
 
     async def _create_pod(self, name: str, tasks: asyncio.TaskGroup) -> None:
         limits = {"manager.nvidia.com/memory": "1Gi"}

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
+from vgpu_daemon import waiting
 from vgpu_testkit.messages import Mentions
-from vgpu_testkit.webhook.budgets import CLAIM_CONTROLLER, Lab
+from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.budgets import CLAIM_CONTROLLER, Lab, start_replica
 from vgpu_testkit.webhook.objects import metadata
 from vgpu_testkit.webhook.queues import generated, pending_pod, share
 from vgpu_testkit.webhook.slices import Object
@@ -51,3 +55,20 @@ async def test_earlier_attempt_that_was_stored_counts_even_if_the_watch_has_miss
 
     assert await lab.create(attempt(1)) == ()
     assert await lab.create(share("next", 21)) == (Mentions("a-gpu-0 40 GiB, a-gpu-1 40 GiB"),)
+
+
+async def test_attempt_that_has_timed_out_does_not_void_its_retry(bench: Bench, lab: Lab) -> None:
+    """The slow replica still decides it, together with the claim of another pod."""
+    slow = Lab(bench)
+    slow.validator = await start_replica(bench, bench.slow_api(lambda: 1))
+    for name in ("a", "b"):
+        lab.server.put("pods", pending_pod(name, "gpu"))
+    other = asyncio.create_task(slow.review_creation(generated("b", "gpu", 61)))
+    await asyncio.sleep(0)
+    with pytest.raises(TimeoutError):
+        async with waiting.deadline(1.5):
+            await slow.review_creation(attempt(0))
+
+    assert await lab.review_creation(attempt(1)) == ()
+
+    assert await other == (Mentions("its claims have 40 GiB (a-gpu-1 40 GiB)"),)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from dataclasses import replace
 from typing import Any
 
@@ -27,12 +28,13 @@ REPLICA_SETS = "system:serviceaccount:kube-system:replicaset-controller"
 
 
 class Replica:
-    def __init__(self, bench: Bench, settings: str = "", unit_mib: int = 1) -> None:
+    def __init__(self, bench: Bench, settings: str = "", unit_mib: int = 1, *, delay_s: float = 0) -> None:
+        api = bench.slow_api(lambda: delay_s) if delay_s else bench.api
         self.is_installed = True
         self._mutator = LegacyConverter(bench.api, bench.view, unit_mib=unit_mib, settings=parse_settings(settings))
-        usage = QuotaUsage(bench.api, bench.view, parse_settings(settings), unit_mib=unit_mib)
+        usage = QuotaUsage(api, bench.view, parse_settings(settings), unit_mib=unit_mib)
         self.status = QuotaStatus(bench.api, usage, lambda: self.is_installed)
-        self._validator = QuotaValidator(bench.api, usage, self.status, "vgpu-manager")
+        self._validator = QuotaValidator(api, usage, self.status, "vgpu-manager")
 
     async def converted(self, name: str, document: Object | None = None) -> Object:
         document = document or pod(SMALL)
@@ -347,6 +349,22 @@ async def test_pods_of_one_batch_reserve_separately(bench: Bench, replica: Repli
             bench.server.delete("pods", f"web-{number}", "lab")
 
     assert [bool(await replica.admit_replica(f"web-{number}")) for number in range(3, 7)] == [False, False, False, True]
+
+
+async def test_attempt_that_has_timed_out_does_not_void_its_retry(bench: Bench, replica: Replica) -> None:
+    """The slow replica still decides it, together with another pod."""
+    slow = Replica(bench, delay_s=1)
+    late = asyncio.create_task(asyncio.wait_for(slow.admit_replica("web-late"), 0.5))
+    other = asyncio.create_task(asyncio.wait_for(slow.admit("other"), 10))
+    with pytest.raises(TimeoutError):
+        await late
+
+    assert await replica.admit_replica("web-retry") == ()
+
+    assert await other == ()
+    (lease,) = bench.server.names("leases")
+    reserved = bench.server.get("leases", lease, "vgpu-manager")["metadata"]["annotations"]["manager.nvidia.com/reservations"]
+    assert [reservation["name"] for reservation in json.loads(reserved).values()] == ["web-retry", "other"]
 
 
 async def test_batch_after_a_successful_retry_reserves_separately(bench: Bench, replica: Replica) -> None:

@@ -48,6 +48,13 @@ class Batches(Generic[_Item, _Verdict]):
                 del self._waiters[namespace]
                 self._tasks.pop(namespace).cancel()
 
+    def is_awaited(self, namespace: str, item: _Item) -> bool:
+        """Returns whether a caller still waits for the item's verdict.
+
+        If not, its request has failed, and a retry may have been admitted since. `decide` must then change nothing for the item.
+        """
+        return any(waiter.item is item and not waiter.verdict.done() for waiter in self._waiters.get(namespace, ()))
+
     async def _decide_all(self, namespace: str, waiters: Sequence[_Waiter[_Item, _Verdict]]) -> None:
         while batch := [waiter for waiter in waiters if not waiter.verdict.done()]:
             try:

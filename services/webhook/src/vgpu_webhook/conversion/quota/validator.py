@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiRejected, ApiUnavailable
@@ -66,6 +67,7 @@ class QuotaValidator:
             for uid, reservation in reserved.items()
             if reservation["end"] > now_s and uid not in stored and uid not in self._status.gone_pods
         }
+        batch = [review if self._batches.is_awaited(namespace, review) else replace(review, is_dry_run=True) for review in batch]
         answers, wanted = self._admit(batch, quotas, stored.values(), pending)
         return answers if wanted == pending or await self._leases.replace(lease, wanted) else None
 
