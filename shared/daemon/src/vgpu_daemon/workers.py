@@ -57,7 +57,8 @@ class Workers:
         job, running = _Job(lane, frozenset(queues)), None
         position = sum(other.lane is Lane.HOOK for other in self._waiting) if lane is Lane.HOOK else len(self._waiting)
         self._waiting.insert(position, job)
-        self._start_jobs()
+        if self._is_free(job):  # a call with thousands of claims must not scan the list once for each
+            self._start_jobs()
         try:
             await job.may_start.wait()
             running = self._executors[lane].submit(contextvars.copy_context().run, work)
@@ -68,10 +69,13 @@ class Workers:
             else:  # the caller is cancelled, and the work still has its thread
                 running.add_done_callback(partial(_call_soon, asyncio.get_running_loop(), partial(self._end, job)))
 
+    def _is_free(self, job: _Job) -> bool:
+        return self._idle_threads[job.lane] > 0 and job.queues.isdisjoint(self._busy_queues)
+
     def _start_jobs(self) -> None:
         reserved: set[str] = set()
         for job in list(self._waiting):
-            if self._idle_threads[job.lane] and job.queues.isdisjoint(self._busy_queues) and job.queues.isdisjoint(reserved):
+            if self._is_free(job) and job.queues.isdisjoint(reserved):
                 self._waiting.remove(job)
                 self._idle_threads[job.lane] -= 1
                 self._busy_queues |= job.queues
@@ -85,6 +89,8 @@ class Workers:
             self._busy_queues -= job.queues
         else:
             self._waiting.remove(job)
+            if job.lane is Lane.RETRIED:
+                return  # it had reserved nothing
         self._start_jobs()
 
 
