@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 
 import pytest
 
@@ -14,6 +15,32 @@ _PAGE = "docs/use/why.md"
 
 def test_every_name_in_a_message_exists() -> None:
     assert [(message.origin, error) for message in advice.messages() for error in advice.errors(message)] == []
+
+
+def test_whole_gpu_is_advised_only_where_the_pool_is_known_to_have_one() -> None:
+    """A pool with `sharesOnly` has none, and the webhook's rules and dra-plugin's checks do not know the pool."""
+    advises = re.compile(
+        r"(?:[Uu]se|[Rr]equest|allocate only) (?:an? |the )?(?:whole GPU|(?:claim of the )?(?:device )?class gpu-manager)"
+        r"|for (?:a )?whole GPUs?\b|^a whole GPU$"
+    )
+
+    assert {message.origin for message in advice.messages() if advises.search(message.text)} == {
+        # These have seen that the GPUs are published whole, or have unified memory and so always are.
+        "vgpu_dra.slices.policy.devices",
+        "vgpu_kube.requests.other_kind",
+        "vgpu_kubectl.features.why.resources",
+        "vgpu_kubectl.features.why.shares",
+        "vgpu_webhook.conversion.converter",
+        "vgpu_webhook.conversion.policy.short_form",
+        # These apply where no share can run: on an old CRI-O, or after the uninstallation.
+        "vgpu_dra.preconditions.runtime",
+        "vgpu_kubectl.features.why.pool.device_plugins",
+        # These only name what the user has requested, or what a value means.
+        "vgpu_daemon.options",
+        "vgpu_kube.requests.asked",
+        "vgpu_kubectl.features.selftest.policy.kinds",
+        "vgpu_webhook.claims.extensions",
+    }
 
 
 @pytest.mark.parametrize(

@@ -88,7 +88,7 @@ spec:
         variables.wishes.all(all, all.all(wish, wish.deviceClassName != 'gpu-admin' || wish.?adminAccess.orValue(false)))
       message: >-
         the device class gpu-admin gives access to all GPUs of a node; set adminAccess: true in the request, which requires the
-        label resource.kubernetes.io/admin-access=true on the namespace, or use the device class gpu-manager
+        label resource.kubernetes.io/admin-access=true on the namespace, or use another device class
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

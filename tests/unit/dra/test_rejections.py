@@ -236,6 +236,9 @@ OTHER_HOLDER = replace(BINDING, pod=OTHER_POD, container=ContainerName("other"),
 EAGER = GrantedShares(record=EAGER_RECORD, results=(TRAINER,))
 LIMITS = "8:1 /limits /etc/vgpu-manager/config ro"
 LIBRARY = "/etc/vgpu-manager/driver/libvgpu-control.so"
+PRIVILEGED = replace(
+    FACTS, mounts=(Mount(destination="/sys", source="sysfs", type="sysfs", options=("rw",)),), allows_all_devices=True
+)
 CONFIG = "status.allocation.devices.config[0]"
 VFIO = {"apiVersion": "resource.nvidia.com/v1beta1", "kind": "VfioDeviceConfig"}
 TIME_SLICING = {"kind": "GpuConfig", "sharing": {"strategy": "TimeSlicing"}}
@@ -294,7 +297,8 @@ CLAIMS: Mapping[str, tuple[Attempt, str]] = {
     ),
     "a look at a share": (
         preparing(replace(SHARE, has_admin_access=True)),
-        "request trainer: vgpu-5 is requested with adminAccess, which only whole GPUs support; use the class gpu-manager",
+        "request trainer: vgpu-5 is requested with adminAccess, which only whole GPUs and the device admin support; remove "
+        "adminAccess, or see docs/reference/device-attributes.md#the-admin-device",
     ),
     "a GPU that was cut up": (
         preparing(SHARE, inventory=IN_MIG_MODE),
@@ -303,7 +307,7 @@ CLAIMS: Mapping[str, tuple[Attempt, str]] = {
     "admin without admin access": (
         preparing(replace(GPU, device="admin")),
         "request solver: the device admin gives access to all GPUs of the node, and requires adminAccess: true; for a GPU of "
-        "your own use the class gpu-manager",
+        "your own use another device class",
     ),
     "admin on a node without GPUs of ours": (
         preparing(replace(GPU, device="admin", has_admin_access=True), inventory=replace(INVENTORY, gpus=())),
@@ -320,8 +324,8 @@ CLAIMS: Mapping[str, tuple[Attempt, str]] = {
     ),
     "time slicing of a share": (
         preparing(replace(SHARE, request=GPU.request), configs=configured(**TIME_SLICING)),
-        f"{CONFIG} configures TimeSlicing for request solver, but a share has other tenants on its GPU; request a whole GPU "
-        "(class gpu-manager), remove the entry, or limit its requests",
+        f"{CONFIG} configures TimeSlicing for request solver, but a share has other tenants on its GPU; remove the entry, "
+        "limit its requests, or, if the pool has whole GPUs, request one (class gpu-manager)",
     ),
     "MPS on a node without its component": (
         preparing(GPU, configs=configured(kind="GpuConfig", sharing={"strategy": "MPS"})),
@@ -335,8 +339,8 @@ CLAIMS: Mapping[str, tuple[Attempt, str]] = {
     ),
     "MPS on a MIG device": (
         lambda: device_config.check_supported(*configured(kind="MigDeviceConfig", sharing={"strategy": "MPS"})),
-        f"{CONFIG} configures MPS, but this driver does not support MPS on MIG devices; remove the entry, or request a whole "
-        "GPU (class gpu-manager)",
+        f"{CONFIG} configures MPS, but this driver does not support MPS on MIG devices; remove the entry, or, if the pool "
+        "has whole GPUs, request one (class gpu-manager)",
     ),
     "a configuration of another device": (
         preparing(GPU, configs=configured(kind="MigDeviceConfig")),
@@ -461,23 +465,32 @@ CONTAINERS: Mapping[str, tuple[Attempt, str]] = {
         "handlers are allowed: the default one, nvidia*",
     ),
     "all privileges": (
-        creating(
-            replace(
-                FACTS, mounts=(Mount(destination="/sys", source="sysfs", type="sysfs", options=("rw",)),), allows_all_devices=True
-            )
-        ),
+        creating(PRIVILEGED),
         "is privileged (writable /sys, every device allowed): it could bypass its limits and modify the enforcement library of "
-        "other containers; make it unprivileged, or request a whole GPU",
+        "other containers; make it unprivileged, or ask an administrator to allow it: "
+        "docs/operate/security.md#privileged-containers",
     ),
     "the privilege to mount": (
         lambda: container_rules.check_capabilities(FACTS, 1 << 21, RULES),
         "has the capability SYS_ADMIN, with which it could bypass its limits and modify the enforcement library of other "
-        "containers; remove it from securityContext.capabilities, or request a whole GPU",
+        "containers; remove it from securityContext.capabilities, or ask an administrator to allow it: "
+        "docs/operate/security.md#privileged-containers",
     ),
     "another GPU": (
         creating(replace(FACTS, devices=(*FACTS.devices, gpu_node(3)))),
         "also sees /dev/nvidia3, for which it has no grant: the enforcement library terminates a process that sees a GPU "
         "without limits; move the whole GPU, MIG device or host path that adds this device to another container",
+    ),
+    "another GPU of an allowed privileged container": (
+        lambda: create_check.check_container(
+            replace(PRIVILEGED, devices=(*FACTS.devices, gpu_node(3))),
+            [GrantedShares(record=RECORD, results=(TRAINER,))],
+            rules=replace(RULES, allows_privileged=True),
+            inventory=INVENTORY,
+        ),
+        "is privileged, so it also sees /dev/nvidia3, for which it has no grant: the enforcement library terminates a process "
+        "that sees a GPU without limits; make it unprivileged, or run it on a node with one GPU: "
+        "docs/operate/security.md#privileged-containers",
     ),
     "a GPU that is gone": (
         creating(FACTS, inventory=replace(INVENTORY, gpus=())),

@@ -22,7 +22,8 @@ def test_offender_is_told_its_usage_its_limit_and_a_size() -> None:
 def test_stopped_container_is_told_what_happened() -> None:
     assert overruns.stopped_message(OVERRUN, request_bytes=None) == (
         f"Container train was killed because it used 24876 MiB on GPU {GPU}, above its limit of 8192 MiB. Other containers could "
-        "not allocate their shares. Its exit code is 137. Request a whole GPU, or reduce the usage. See docs/operate/overruns.md"
+        "not allocate their shares. Its exit code is 137. Request all memory of a GPU, or reduce the usage. "
+        "See docs/operate/overruns.md"
     )
 
 

@@ -30,7 +30,8 @@ _MIN_PINNED_BYTES = MIB
 _INTERVALS = ("Default", "Short", "Medium", "Long")
 _BACKEND_POLICIES = ("LegacyOnly", "PreferIommuFD")
 _GPU_KEY = re.compile(r"(?:\d{1,3}|GPU-[0-9a-f-]{36})\Z", re.ASCII | re.IGNORECASE)  # our attribute uuid is lowercase
-_NOT_ON_MIG = "but this driver does not support MPS on MIG devices; remove the entry, or request a whole GPU (class gpu-manager)"
+_WHOLE_GPU = "if the pool has whole GPUs, request one (class gpu-manager)"
+_NOT_ON_MIG = f"but this driver does not support MPS on MIG devices; remove the entry, or, {_WHOLE_GPU}"
 
 
 class ConfigKind(StrEnum):
@@ -181,10 +182,7 @@ def _obstacle(config: DeviceConfig, kind: DeviceKind, *, has_admin_access: bool)
     if has_admin_access:
         return "which has adminAccess and must not change GPUs that others use; remove the entry, or limit its requests"
     if kind is DeviceKind.VGPU:
-        return (
-            "but a share has other tenants on its GPU; request a whole GPU (class gpu-manager), remove the entry, or limit its "
-            "requests"
-        )
+        return f"but a share has other tenants on its GPU; remove the entry, limit its requests, or, {_WHOLE_GPU}"
     return _NOT_ON_MIG if kind is DeviceKind.MIG and config.sharing is Sharing.MPS else None
 
 

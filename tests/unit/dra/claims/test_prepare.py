@@ -368,7 +368,7 @@ def test_share_of_a_partly_published_gpu_is_limited_by_the_ratio() -> None:
             replace(MIG_DEVICE, has_admin_access=True),
             MIG_INVENTORY,
             PreconditionFailed,
-            Mentions(f"{WHO} request tester: gpu-3-mig-19-2-1", "adminAccess", "class gpu-manager"),
+            Mentions(f"{WHO} request tester: gpu-3-mig-19-2-1", "adminAccess", "the device admin"),
         ),
     ],
 )

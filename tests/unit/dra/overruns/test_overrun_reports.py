@@ -303,7 +303,7 @@ async def test_limit_is_per_gpu_and_adds_the_shares_of_several_claims(scene):
         (100, 10241, "Request 13Gi"),
         (200, 10240, "Request 24Gi"),
         (200, 60000, "Request 141Gi"),
-        (100, 70000, "Request a whole GPU"),
+        (100, 70000, "Request all memory of a GPU"),
     ],
 )
 async def test_advised_size_keeps_the_usage_on_the_gpu(scene, greedy, memory_percent, used_mib, advice):

@@ -7,11 +7,14 @@ from typing import Any
 
 import pytest
 
+from vgpu_kube.pods import container_rules
 from vgpu_kubectl.commands.doctor import doctor
 from vgpu_kubectl.commands.why import why
 from vgpu_kubectl.model.events import container_problems, current_events, latest_warnings
 from vgpu_kubectl.model.installed.remedies import adapt_remedies
 from vgpu_kubectl.model.installed.workloads import REINSTALL
+from vgpu_state.errors import PreconditionFailed
+from vgpu_testkit.dra.values import RULES
 from vgpu_testkit.kubectl.documents import NOTEBOOK_UID, Object, claim, dra_metrics, our_pod, share_device, slice_of
 from vgpu_testkit.kubectl.extended import extension_claim, pod_with
 from vgpu_testkit.kubectl.in_process import json_output, opened_api
@@ -360,6 +363,33 @@ def test_rejection_is_over_once_each_failing_container_has_started(others: list[
     pod = pod_with("notebook") | {"status": {"containerStatuses": [crashing, *others]}}
 
     assert any(current_events(pod, [warning("VgpuPartitionRefused", at=EARLIER)])) == is_current
+
+
+@pytest.mark.parametrize(
+    ("hidden", "remedy"),
+    [([], Mentions("dra-plugin's --allow-privileged and webhook's", "one GPU")), (["daemonsets"], Mentions("ask an administrator"))],
+    ids=["administrator", "tenant"],
+)
+def test_privileged_container_is_explained_once_and_only_an_administrator_gets_the_setting(
+    terminal: Terminal, pod: Object, hidden: list[str], remedy: Mentions
+) -> None:
+    with pytest.raises(PreconditionFailed) as rejection:
+        container_rules.check_privileged("container main", RULES)
+    of_runtime = f"failed to get NRI adjustment for container: rpc error: code = FailedPrecondition desc = {rejection.value}"
+    waiting = {"reason": "CreateContainerError", "message": of_runtime}
+    pod["status"] = {"phase": "Pending", "containerStatuses": [{"name": "main", "state": {"waiting": waiting}}]}
+    terminal.objects["events"] = [
+        warning("VgpuPartitionRefused", str(rejection.value)),
+        warning("Failed", f"Error: {of_runtime}"),
+    ]
+    terminal.hidden = hidden
+
+    first, *others = reasons(terminal)
+
+    assert first == Mentions("container main is privileged", "docs/operate/security.md#privileged-containers")
+    assert first == remedy
+    assert ("--allow-privileged" in first) == (not hidden)
+    assert others == [Mentions("CreateContainerError", "desc = (the error above)"), Mentions("Failed", "(the error above)")]
 
 
 def rejected_on_cri_o(*, ran_until: str = "2026-01-01T00:10:01Z") -> Object:

@@ -34,7 +34,7 @@ async def test_request_without_admin_access_is_rejected_in_any_class(bench: Benc
 
     assert (await validate(bench, claim(a=devices(device_class)))).refusals == (
         f"request a: the device class {device_class} gives access to all GPUs of a node; set adminAccess: true, which requires "
-        "the label resource.kubernetes.io/admin-access=true on the namespace, or use the device class gpu-manager",
+        "the label resource.kubernetes.io/admin-access=true on the namespace, or use another device class",
     )
 
 

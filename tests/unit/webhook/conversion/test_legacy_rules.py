@@ -154,8 +154,8 @@ def test_invalid_resources_are_rejected(container: Object, fact: str) -> None:
     [
         (pod(box(vgpu=2, gpumem=3000)), "nvidia.com/vgpu is not converted"),
         (pod(box(gpucores=150)), "reduced to 100"),
-        (pod(box(gpumem=3000, env={"CUDA_DISABLE_CONTROL": "true"})), "gpu-manager"),
-        (pod(box(vgpu_number=1, env={"DISABLE_VGPU_CONTROL": "1"})), "gpu-manager"),
+        (pod(box(gpumem=3000, env={"CUDA_DISABLE_CONTROL": "true"})), "full share"),
+        (pod(box(vgpu_number=1, env={"DISABLE_VGPU_CONTROL": "1"})), "full share"),
         (pod(box(vgpu_number=1, env={"CUDA_MEM_OVERSOLD": "true"})), "deviceMemoryRatio"),
         (pod(box(gpumem=3000, env={"CUDA_DEVICE_MEMORY_LIMIT_0": "1g"})), "has no effect"),
         (pod(box(gpucores=30, env={"GPU_CORE_UTILIZATION_POLICY": "disable"})), "balance"),

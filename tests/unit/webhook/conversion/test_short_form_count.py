@@ -80,7 +80,7 @@ def test_gpu_is_the_count_and_is_removed(amounts: Object, count: int, left: Obje
         (TWO | {GPU: "17"}, f"{GPU} is 17; expected a whole number from 1 to 16"),
         (TWO | {GPU: "500m"}, f"{GPU} is 0.5; expected"),
         (TWO | {GPU: "-1"}, f"{GPU} is -1; expected"),
-        ({GPU: "1", CORES: "30"}, f"has {CORES} and {GPU}; for a share set {MEMORY}, such as 8Gi, or for whole GPUs remove"),
+        ({GPU: "1", CORES: "30"}, f"has {CORES} and {GPU}; for a share set {MEMORY}, such as 8Gi; otherwise remove"),
         ({GPU: "1", CORES: "30", MEMORY: "0"}, f"has {CORES} and {GPU}; for a share"),
         (TWO | {"nvidia.com/gpucores": "30"}, f"remove nvidia.com/gpucores, and use {CORES}"),
         (TWO | {"nvidia.com/vgpu-cores": "30"}, f"remove nvidia.com/vgpu-cores, and use {CORES}"),

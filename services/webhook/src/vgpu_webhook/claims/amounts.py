@@ -25,7 +25,7 @@ def explain_amounts(asked: RequestedDevices) -> Iterator[str]:
     elif asked.kind is Kind.ADMIN and not asked.has_admin_access:
         yield (
             f"{who}: the device class {asked.device_class} gives access to all GPUs of a node; set adminAccess: true, which "
-            "requires the label resource.kubernetes.io/admin-access=true on the namespace, or use the device class gpu-manager"
+            "requires the label resource.kubernetes.io/admin-access=true on the namespace, or use another device class"
         )
     elif asked.kind is Kind.SHARE:
         yield from explain_capacities(asked)

@@ -17,6 +17,9 @@ from vgpu_state.container_abi import Mount
 from vgpu_state.errors import PreconditionFailed
 
 CAP_SYS_ADMIN = 21  # linux/capability.h
+PRIVILEGES_PAGE = "docs/operate/security.md#privileged-containers"
+# `kubectl vgpu why` replaces this with the setting, for a user who can see the installation.
+ASK_FOR_PRIVILEGES = f"ask an administrator to allow it: {PRIVILEGES_PAGE}"
 
 OUR_DESTINATIONS = (
     container_abi.MANAGER_DIR,
@@ -85,6 +88,14 @@ def gpu_without_limits(who: object, gpu: str) -> str:
     )
 
 
+def privileged_beside_other_gpus(who: object, gpu: str) -> str:
+    """Returns the message for an allowed privileged container on a node with more GPUs than it has shares of."""
+    return (
+        f"{who} is privileged, so it also sees {gpu}: the enforcement library terminates a process that sees a GPU without "
+        f"limits; make it unprivileged, or run it on a node with one GPU: {PRIVILEGES_PAGE}"
+    )
+
+
 def check_privileged(who: object, rules: ContainerRules) -> None:
     """Checks that a privileged container may have a share of a GPU.
 
@@ -94,7 +105,7 @@ def check_privileged(who: object, rules: ContainerRules) -> None:
     if not rules.allows_privileged:
         raise PreconditionFailed(
             f"{who} is privileged (writable /sys, every device allowed): it could bypass its limits and modify the enforcement "
-            "library of other containers; make it unprivileged, or request a whole GPU"
+            f"library of other containers; make it unprivileged, or {ASK_FOR_PRIVILEGES}"
         )
 
 
@@ -107,7 +118,7 @@ def check_capabilities(who: object, capabilities: int, rules: ContainerRules) ->
     if capabilities >> CAP_SYS_ADMIN & 1 and not rules.allows_privileged:
         raise PreconditionFailed(
             f"{who} has the capability SYS_ADMIN, with which it could bypass its limits and modify the enforcement library of "
-            "other containers; remove it from securityContext.capabilities, or request a whole GPU"
+            f"other containers; remove it from securityContext.capabilities, or {ASK_FOR_PRIVILEGES}"
         )
 
 

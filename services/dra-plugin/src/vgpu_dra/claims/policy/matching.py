@@ -28,7 +28,8 @@ def find_device(result: AllocatedResult, *, where: str, inventory: Inventory) ->
         raise PreconditionFailed(f"{where}: device {result.device} is not on this node, which has {known}; {RESCHEDULE_ADVICE}")
     if result.has_admin_access and device.kind is not DeviceKind.GPU:
         raise PreconditionFailed(
-            f"{where}: {result.device} is requested with adminAccess, which only whole GPUs support; use the class gpu-manager"
+            f"{where}: {result.device} is requested with adminAccess, which only whole GPUs and the device admin support; "
+            "remove adminAccess, or see docs/reference/device-attributes.md#the-admin-device"
         )
     if device.gpu.is_mig and device.kind is not DeviceKind.MIG and not result.has_admin_access:
         raise PreconditionFailed(

@@ -157,7 +157,7 @@ def _results(
     if not result.has_admin_access:
         raise PreconditionFailed(
             f"{where}: the device admin gives access to all GPUs of the node, and requires adminAccess: true; for a GPU of your "
-            "own use the class gpu-manager"
+            "own use another device class"
         )
     if not (gpus := admin_gpus(node.inventory, node.owners)):
         raise PreconditionFailed(f"{where}: all GPUs of this node belong to another GPU stack; {RESCHEDULE_ADVICE}")

@@ -96,7 +96,8 @@ def check_container(facts: ContainerFacts, granted: Sequence[GrantedShares], *, 
         PreconditionFailed, PermissionRefused: it has. The message names the container, what was found and what is allowed.
     """
     container_rules.check_handler(facts, facts.runtime_handler, rules)
-    _check_privileged(facts, rules)
+    if _is_privileged(facts):
+        container_rules.check_privileged(facts, rules)
     gated = {gpu.minor for gpu in gates.gated_gpus(granted, inventory)}
     ungated = (
         replace(facts, devices=tuple(device for device in facts.devices if not _is_gated(device, gated))) if gated else facts
@@ -105,10 +106,9 @@ def check_container(facts: ContainerFacts, granted: Sequence[GrantedShares], *, 
     _check_mounts(facts, granted, rules)
 
 
-def _check_privileged(facts: ContainerFacts, rules: NodeRules) -> None:
+def _is_privileged(facts: ContainerFacts) -> bool:
     has_writable_sys = any(mount.destination == "/sys" and "ro" not in mount.options for mount in facts.mounts)
-    if facts.allows_all_devices and has_writable_sys:
-        container_rules.check_privileged(facts, rules)
+    return facts.allows_all_devices and has_writable_sys
 
 
 def _check_devices(facts: ContainerFacts, results: Collection[PreparedVgpu], inventory: Inventory) -> None:
@@ -122,7 +122,8 @@ def _check_devices(facts: ContainerFacts, results: Collection[PreparedVgpu], inv
             )
     if foreign := sorted(present - set(granted)):
         gpu = f"/dev/nvidia{foreign[0]}, for which it has no grant"
-        raise PreconditionFailed(container_rules.gpu_without_limits(facts, gpu))
+        explain = container_rules.privileged_beside_other_gpus if _is_privileged(facts) else container_rules.gpu_without_limits
+        raise PreconditionFailed(explain(facts, gpu))
 
 
 def _is_gated(device: ContainerDeviceNode, gated: Collection[int]) -> bool:

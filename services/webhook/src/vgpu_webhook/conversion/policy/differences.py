@@ -27,7 +27,7 @@ from vgpu_webhook.conversion.policy.settings import Settings
 _OPT_OUTS = {"hami.io/webhook": "ignore", "vgpu-manager.io/ignore-webhook": "true"}
 _VERSION_LABEL = re.compile(r"nvidia\.com/node-(driver-version|cuda-(version|major|minor))")
 _VARIABLES = {
-    "CUDA_DISABLE_CONTROL|DISABLE_VGPU_CONTROL": "for a GPU without limits, use a claim of the device class gpu-manager",
+    "CUDA_DISABLE_CONTROL|DISABLE_VGPU_CONTROL": "a share always has limits; for all memory of a GPU, request a full share",
     "CUDA_OVERSUBSCRIBE|CUDA_MEM_OVERSOLD": "deviceMemoryRatio of the node's pool controls oversubscription",
     r"CUDA_DEVICE_(MEMORY|SM)_LIMIT(_\d+)?": "only the container's resources set its limits",
     "CUDA_TASK_PRIORITY": "shares have no priorities",

@@ -86,8 +86,7 @@ def read_share_request(container: JsonObject) -> GpuRequest | None:
         return None
     if not limits.has(MEMORY):
         raise MalformedInput(
-            f"{who} sets {' and '.join(filter(limits.has, (CORES, COUNT)))} but not {MEMORY}; add it, such as 8Gi, or for a "
-            "whole GPU use a claim of the device class gpu-manager"
+            f"{who} sets {' and '.join(filter(limits.has, (CORES, COUNT)))} but not {MEMORY}; add it, such as 8Gi"
         )
     # The API server validates this only after the conversion has removed the names.
     for name in filter(requests.has, (MEMORY, CORES, COUNT, GPU)):
@@ -204,9 +203,7 @@ def _check_gpu(limits: Document, who: str) -> None:
             f"{who}: {GPU} is {limits[GPU]}, but {COUNT} is {limits[COUNT]}; both are the number of GPUs, so remove one"
         )
     if limits.get(GPU, "0") != "0" and (ours := _first_with_amount(limits)) in (CORES, COUNT):
-        raise MalformedInput(
-            f"{who} has {ours} and {GPU}; for a share set {MEMORY}, such as 8Gi, or for whole GPUs remove {ours}"
-        )
+        raise MalformedInput(f"{who} has {ours} and {GPU}; for a share set {MEMORY}, such as 8Gi; otherwise remove {ours}")
 
 
 def _first_with_amount(limits: Document) -> str | None:

@@ -38,10 +38,18 @@ def causes_first(errors: Sequence[str], warnings: Sequence[str]) -> list[str]:
     The driver's own Events and messages with a known meaning come first. The others, such as a back-off, are mostly symptoms.
     """
     of_driver = [quote(warning) for warning in warnings if warning.startswith(_DRIVER_REASON_PREFIX)]
-    sentences = list(dict.fromkeys([*of_driver, *errors, *map(quote, warnings)]))
+    messages = [warning.partition(": ")[2] for warning in warnings if warning.startswith(_DRIVER_REASON_PREFIX)]
+    others = (sentence for sentence in (*errors, *map(quote, warnings)) if sentence not in of_driver)
+    sentences = list(dict.fromkeys([*of_driver, *(_without_repetition(sentence, messages) for sentence in others)]))
     causes = [sentence for sentence in sentences if sentence in of_driver or explain_known_messages([sentence])]
     explained = (text for cause in causes for text in (cause, *explain_known_messages([cause])))
     return list(dict.fromkeys([*explained, *sentences]))
+
+
+def _without_repetition(sentence: str, messages: Iterable[str]) -> str:
+    """Shortens a report of kubelet that ends with one of the driver's own messages."""
+    repeated = next((message for message in messages if message and sentence.endswith(f" {message}")), None)
+    return f"{sentence.removesuffix(repeated)}(the error above)" if repeated else sentence
 
 
 def explain_reported(pod: Document, events: Iterable[Document]) -> list[str]:

@@ -13,6 +13,7 @@ from contextlib import suppress
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
+from vgpu_kube.pods.container_rules import ASK_FOR_PRIVILEGES, PRIVILEGES_PAGE
 from vgpu_kubectl.model.installed.location import find_installation
 from vgpu_kubectl.model.installed.managers import HELM_RELEASE, find_gitops_tool
 from vgpu_kubectl.model.installed.workloads import REINSTALL, is_ours, matches_selector, services_of
@@ -24,11 +25,16 @@ _DAEMON_SETS = {"monitor": "vgpu-monitor", "library-set": "vgpu-library", "gpu-s
 # The Helm chart has these rules in terms of components.
 _REQUIRED_SERVICE = {"gpu-hotplug": "nri-plugin", "old-names": "webhook"}
 _CONFLICTING_SERVICE = {"extended-resource": "device-plugin"}
+# Not a `helm upgrade` command, because --set would replace the lists of arguments that the release has.
+_ALLOW_PRIVILEGES = (
+    "set dra-plugin's --allow-privileged and webhook's --allow-privileged to true, which lets such containers bypass their "
+    f"limits, and works for a privileged one only on a node with one GPU; for the Helm values, see {PRIVILEGES_PAGE}"
+)
 
 
 def adapt_remedies(api: Api, texts: Sequence[str]) -> list[str]:
     """Returns the texts with this cluster's remedies. They are unchanged if the user cannot see the installation."""
-    if any(REINSTALL in text or _CHANGE.search(text) for text in texts):
+    if any(REINSTALL in text or ASK_FOR_PRIVILEGES in text or _CHANGE.search(text) for text in texts):
         with suppress(ApiFailed):
             namespace = find_installation(api)
             listed = (workload for kind in ("daemonsets", "deployments") for workload in api.list_all(kind, namespace=namespace))
@@ -42,7 +48,7 @@ def _tailored(text: str, workloads: Sequence[Document]) -> str:
         text = text.replace(REINSTALL, f"run `helm upgrade {release} --reset-then-reuse-values`")
     elif _is_from_chart(workloads):
         text = text.replace(REINSTALL, "apply the manifests of the release again")
-    return _CHANGE.sub(lambda change: _remedy(change, workloads), text)
+    return _CHANGE.sub(lambda change: _remedy(change, workloads), text.replace(ASK_FOR_PRIVILEGES, _ALLOW_PRIVILEGES))
 
 
 def _remedy(change: re.Match[str], workloads: Sequence[Document]) -> str:
