@@ -301,7 +301,6 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
             *("--n-gpu-layers", "--ctx-size", "--ubatch-size", "--kv", "--max"),
         },
         "docs/operate/preemption.md": {"--cascade"},  # of kubectl
-        "docs/use/right-size.md": {"--set-json"},
         "docs/operate/setup.md": {"--install-nvidia-plugin"},  # of eksctl
         "docs/use/simulated-gpus.md": {"--for", "--from-file"},
     }.get(name, set())

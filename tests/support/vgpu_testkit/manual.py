@@ -61,7 +61,7 @@ NOT_RUN = {
             'kubectl patch daemonset nvidia-device-plugin-daemonset --namespace kube-system --patch "spec: {template: {spec: '
             "{affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: "
             "[{matchExpressions: [{key: manager.nvidia.com/vgpu, operator: NotIn, values: ['true']}]}]}}}}}}\"",
-            "kubectl drain node-a --ignore-daemonsets --delete-emptydir-data",
+            "kubectl drain node-a --ignore-daemonsets --delete-emptydir-data --timeout=15m",
             r"kubectl wait node/node-a --for=jsonpath='{.status.capacity.nvidia\.com/gpu}'=0 --timeout=10m",
             "kubectl uncordon node-a",
             "kubectl label node node-a manager.nvidia.com/vgpu-",
@@ -76,7 +76,7 @@ NOT_RUN = {
         (
             "kubectl wait pod/first --for=condition=Ready --timeout=5m",
             "kubectl exec first -- nvidia-smi --query-gpu=memory.total --format=csv",
-            "kubectl delete pod first",
+            "kubectl delete pod first --timeout=5m",
         ),
         _BYSTANDERS,
     ),

@@ -3,10 +3,16 @@
 from __future__ import annotations
 
 import signal
+from argparse import Namespace
+from datetime import datetime, timedelta
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from vgpu_kubectl.commands import quiet
+from vgpu_kubectl.transport.errors import ApiFailed
+from vgpu_testkit.kubectl.in_process import opened_api
 from vgpu_testkit.kubectl.terminal import Terminal
 
 
@@ -42,6 +48,21 @@ def test_it_waits_for_a_container_that_is_being_stopped_and_names_its_pod(nodes:
         output, errors = process.communicate()
 
     assert (process.returncode, output, errors) == (130, "", "")
+
+
+@pytest.mark.parametrize(("began", "minutes"), [("2026-12-22T21:10:00Z", 70), ("2026-12-22T23:00:00Z", 10)])
+def test_it_gives_up_ten_minutes_after_the_grace_period(
+    nodes: Terminal, monkeypatch: pytest.MonkeyPatch, began: str, minutes: int
+) -> None:
+    nodes.objects["pods"], polls = [_ending("stuck", node="node-a", state="running")], []
+    monkeypatch.setattr(quiet, "time", SimpleNamespace(sleep=polls.append))
+
+    with opened_api(nodes) as api:
+        monkeypatch.setattr(api, "now", lambda: datetime.fromisoformat(began) + timedelta(minutes=len(polls)))
+        with pytest.raises(ApiFailed, match="pods on node-a are still terminating: default/stuck; check the node's kubelet"):
+            quiet.quiet(Namespace(node="node-a"), api)
+
+    assert len(polls) == minutes
 
 
 def test_a_node_that_does_not_exist_is_not_called_quiet(nodes: Terminal) -> None:

@@ -178,7 +178,7 @@ def test_annotation_that_is_not_the_pods_manifest_gives_no_command(terminal, tex
 @pytest.mark.parametrize(
     ("kinds", "edit", "command"),
     [
-        ((), "delete pod notebook", "kubectl delete pod/notebook -n default"),
+        ((), "delete pod notebook", "kubectl delete pod/notebook -n default --timeout=5m"),
         (("ReplicaSet", "Deployment"), "stop deployment/web", "kubectl scale deployment/web -n default --replicas=0"),
         (("Job",), "stop job/web", ""),
     ],

@@ -45,7 +45,7 @@ def test_output_has_the_request_the_peak_the_size_what_it_frees_and_the_change(s
         "  If it is no longer needed: delete pod notebook.",
         "  Risk: the pod loses its files outside persistent volumes, and if a pending pod of any namespace takes its GPU, it "
         "cannot start until a GPU is free again.",
-        "    kubectl delete pod/notebook -n default",
+        "    kubectl delete pod/notebook -n default --timeout=5m",
         "",
         "tight: observed for 1d, 40m at its memory limit, 1m at its compute limit",
         "  Without a restart: resize it to 10Gi.",
@@ -96,7 +96,7 @@ def test_share_without_history_is_counted_with_the_reason(shares):
 def test_share_that_was_never_used_is_idle_and_gets_no_size(shares):
     shares.add(peak_gib=0, compute_peak_percent=0, idle_s=DAY)
 
-    assert shares.advice() == {"notebook": ("idle", 40, 30, ["kubectl delete pod/notebook -n default"])}
+    assert shares.advice() == {"notebook": ("idle", 40, 30, ["kubectl delete pod/notebook -n default --timeout=5m"])}
 
 
 @pytest.mark.parametrize(("idle_s", "is_warned"), [(DAY - 1, False), (DAY, True)])
@@ -189,7 +189,9 @@ def test_other_namespaces_need_the_flag(shares):
 def test_commands_act_on_the_selected_cluster(shares):
     shares.add(peak_gib=30, idle_s=DAY)
 
-    assert shares.advice("--context", "my test")["notebook"][3] == ["kubectl delete pod/notebook -n default '--context=my test'"]
+    assert shares.advice("--context", "my test")["notebook"][3] == [
+        "kubectl delete pod/notebook -n default --timeout=5m '--context=my test'"
+    ]
 
 
 def test_history_of_an_earlier_pod_with_the_same_name_is_not_used(shares):

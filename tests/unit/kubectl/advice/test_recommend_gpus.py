@@ -47,7 +47,7 @@ def test_nearly_empty_gpus_get_a_share_and_idle_ones_a_stop(shares, llm):
         "c: observed for 1d",
         "  If it is no longer needed: delete pod c.",
         Mentions("Risk"),
-        "    kubectl delete pod/c -n default",
+        "    kubectl delete pod/c -n default --timeout=5m",
         "",
         "b: observed for 1d",
         "  With a restart: replace the use of ResourceClaim b by `manager.nvidia.com/memory: 4Gi` in the limits of container "
@@ -127,7 +127,9 @@ def test_gpu_of_the_schedulers_claim_gets_the_added_line(shares, llm):
     assert shares.advice() == {"llm-0": (TOO_LARGE, 4, 10, [f"{SET}4Gi"])}
 
 
-@pytest.mark.parametrize(("idle_s", "commands", "gpus"), [(0, [], [0]), (DAY, ["kubectl delete pod/two -n default"], [1, 1])])
+@pytest.mark.parametrize(
+    ("idle_s", "commands", "gpus"), [(0, [], [0]), (DAY, ["kubectl delete pod/two -n default --timeout=5m"], [1, 1])]
+)
 def test_container_with_two_gpus_is_only_ever_idle(shares, idle_s, commands, gpus):
     pod, own = shares.add("two", **WHOLE, **SMALL, idle_s=DAY)
     results = own["status"]["allocation"]["devices"]["results"]
@@ -170,7 +172,7 @@ def test_cluster_that_cannot_serve_the_share_gets_only_idleness(shares, objects,
     shares.terminal.objects |= deepcopy(objects)
     shares.add_classic("notebook", **SMALL, idle_s=DAY)
 
-    assert shares.advice() == {"notebook": ("idle", 80, 100, ["kubectl delete pod/notebook -n default"])}
+    assert shares.advice() == {"notebook": ("idle", 80, 100, ["kubectl delete pod/notebook -n default --timeout=5m"])}
     assert shares.lines()[-1] == Mentions(note)
 
 

@@ -11,7 +11,7 @@ from vgpu_testkit.kubectl.mixed_cluster import GPU, NODE_POOLS, POOL, node_pool
 from vgpu_testkit.messages import Mentions
 
 ONLY_SHARES, UNDERUTILIZED, DRA = "publish only shares", "WhenEmptyOrUnderutilized", "IGNORE_DRA_REQUESTS=false"
-DRIFTED = Mentions("wrong: these nodes have drifted", "expire: node-a →", "`kubectl delete nodeclaims/gpus-a`")
+DRIFTED = Mentions("wrong: these nodes have drifted", "expire: node-a →", "`kubectl delete nodeclaims/gpus-a --timeout=5m`")
 SHARE = {"devices": {"requests": [{"name": "gpu", "exactly": {"deviceClassName": "vgpu-manager"}}]}}
 DISTINCT = {"devices": SHARE["devices"] | {"constraints": [{"distinctAttribute": "manager.nvidia.com/uuid"}]}}
 ALTERNATIVES = {"devices": {"requests": [{"name": "gpu", "firstAvailable": [{"name": "a", "deviceClassName": "vgpu-manager"}]}]}}

@@ -35,7 +35,8 @@ def test_extension_that_holds_a_share_for_a_missing_pod_is_wrong(terminal: Termi
         (
             "wrong",
             "these extensions are for pods that have terminated or no longer exist: default/stale",
-            "run `kubectl delete -n default --ignore-not-found pod/holder resourceclaim/stale`; see docs/operate/backup.md",
+            "run `kubectl delete -n default --ignore-not-found pod/holder resourceclaim/stale --timeout=5m`; "
+            "see docs/operate/backup.md",
         )
     ]
 
@@ -59,8 +60,16 @@ def test_unused_generated_claims_without_an_owner_are_a_note_for_each_namespace(
     extended = _with(restored, namespace="lab", annotations={"resource.kubernetes.io/extended-resource-claim": "true"})
 
     assert _findings(terminal, restored, selftest, extended) == [
-        ("note", Mentions("default/waiting"), Mentions("`kubectl delete -n default resourceclaims vgpu-selftest-1 waiting`")),
-        ("note", Mentions("ResourceQuotas", "lab/waiting"), Mentions("`kubectl delete -n lab resourceclaims waiting`")),
+        (
+            "note",
+            Mentions("default/waiting"),
+            Mentions("`kubectl delete -n default resourceclaims vgpu-selftest-1 waiting --timeout=5m`"),
+        ),
+        (
+            "note",
+            Mentions("ResourceQuotas", "lab/waiting"),
+            Mentions("`kubectl delete -n lab resourceclaims waiting --timeout=5m`"),
+        ),
     ]
 
 

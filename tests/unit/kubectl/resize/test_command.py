@@ -169,7 +169,7 @@ def test_failed_deletion_rolls_back_only_if_the_old_extension_is_sure_to_stay(
 
     _, errors = _run("--memory=8Gi", code=1)
 
-    remedy = "incomplete; run `kubectl delete -n default --ignore-not-found pods/old resourceclaims/old`"
+    remedy = "incomplete; run `kubectl delete -n default --ignore-not-found pods/old resourceclaims/old --timeout=5m`"
     added = sum(name.startswith("notebook-vgpu-") for name in _names(api))
     assert (added, remedy in errors) == ((0, False) if is_rolled_back else (2, True))
 
@@ -214,7 +214,7 @@ def test_dry_run_prints_the_manifests_and_what_to_delete(api: WritableApi, mode:
 
     _, companion = json.loads(output)["items"]
     assert companion["spec"]["containers"][0]["image"] == "busybox"
-    assert "`kubectl delete -n default --ignore-not-found pods/old resourceclaims/old`" in errors
+    assert "`kubectl delete -n default --ignore-not-found pods/old resourceclaims/old --timeout=5m`" in errors
     assert api.writes == writes
 
 

@@ -367,7 +367,10 @@ def test_rejection_is_over_once_each_failing_container_has_started(others: list[
 
 @pytest.mark.parametrize(
     ("hidden", "remedy"),
-    [([], Mentions("dra-plugin's --allow-privileged and webhook's", "one GPU")), (["daemonsets"], Mentions("ask an administrator"))],
+    [
+        ([], Mentions("dra-plugin's --allow-privileged and webhook's", "one GPU")),
+        (["daemonsets"], Mentions("ask an administrator")),
+    ],
     ids=["administrator", "tenant"],
 )
 def test_privileged_container_is_explained_once_and_only_an_administrator_gets_the_setting(

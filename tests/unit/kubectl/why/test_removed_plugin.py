@@ -22,7 +22,7 @@ BLOCKS = (
     "the device plugin for nvidia.com/gpu was removed from node-a, but these pods still hold its devices, so no container with "
     "that resource can start or restart there: team/old"
 )
-DELETE = Mentions("delete them; risk: the pod loses its files", "`kubectl delete pod/old -n team`")
+DELETE = Mentions("delete them; risk: the pod loses its files", "`kubectl delete pod/old -n team --timeout=5m`")
 WAIT = "the device plugin for nvidia.com/gpu has stopped on node-a; wait: the GPUs return within six minutes unless it restarts"
 
 
@@ -113,7 +113,7 @@ def test_running_old_pod_is_warned_only_after_the_removal(cluster, capacity, war
 def test_why_names_the_old_pod_to_a_pod_without_a_node(cluster):
     add_plain(cluster, "new")
 
-    assert cluster.why("new")[1] == Mentions(BLOCKS, "`kubectl delete pod/old -n team`")
+    assert cluster.why("new")[1] == Mentions(BLOCKS, "`kubectl delete pod/old -n team --timeout=5m`")
 
 
 @pytest.mark.parametrize("node", ["", "node-a"])

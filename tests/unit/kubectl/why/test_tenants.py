@@ -88,7 +88,7 @@ def test_taint_comes_first_with_a_command_and_no_advice_to_request_less(tenant: 
             "DaemonSet",
             Mentions("to daemonset/x: `kubectl patch daemonset/x", f'/spec/template/spec/tolerations","value":[{VALUE}]'),
         ),
-        ("StatefulSet", Mentions("kubectl patch statefulset/x", "&& kubectl delete pod/new -n default")),
+        ("StatefulSet", Mentions("kubectl patch statefulset/x", "&& kubectl delete pod/new -n default --timeout=5m")),
         ("Job", Mentions("to the manifest of job/x, and to the pod: `kubectl patch pod/new")),
     ],
 )
@@ -103,7 +103,7 @@ def test_each_command_selects_the_users_cluster(tenant: Tenant) -> None:
 
     printed = tenant.terminal.type("why", "new", "--context", "lab").stdout
 
-    assert printed == Mentions("kubectl patch", "--context=lab && kubectl delete pod/new -n default --context=lab")
+    assert printed == Mentions("kubectl patch", "--context=lab && kubectl delete pod/new -n default --timeout=5m --context=lab")
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from vgpu_testkit.messages import Mentions
 
 BEFORE, INSTALLED, AFTER = (f"2026-01-01T0{hour}:00:00Z" for hour in (1, 2, 3))
 LEGACY = "nvidia.com/gpumem"
-DELETE = "`kubectl delete pod/web -n default`"
+DELETE = "`kubectl delete pod/web -n default --timeout=5m`"
 SELECTOR = {"matchExpressions": [{"key": "manager.nvidia.com/webhook", "operator": "NotIn", "values": ["off"]}]}
 
 
@@ -114,6 +114,6 @@ def test_doctor_reports_pods_with_different_causes_separately(cluster):
         add_pod(cluster, name=name, created=created)
 
     assert failures(cluster) == [
-        Mentions("older", "default/web-1, default/web-3", "pod/web-1 -n default && kubectl delete pod/web-3"),
+        Mentions("older", "default/web-1, default/web-3", "pod/web-1 -n default --timeout=5m && kubectl delete pod/web-3"),
         Mentions("skipped", "default/web-2"),
     ]

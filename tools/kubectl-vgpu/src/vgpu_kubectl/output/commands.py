@@ -6,6 +6,9 @@ import re
 import shlex
 from collections.abc import Sequence
 
+# `kubectl delete` waits until the object is gone, and a finalizer or a node that is down can keep it for ever.
+DELETE_TIMEOUT = "--timeout=5m"
+
 _COMMAND = re.compile(r"`((?:kubectl|helm) [^`\n]+)`")
 _OPERATOR = re.compile(r"( && | \| )")
 _WORD = re.compile(r"\s*(?:`[^`]*`|\S)+")

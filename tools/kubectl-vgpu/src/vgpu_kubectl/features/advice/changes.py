@@ -13,6 +13,7 @@ from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
 from vgpu_kube.pods.short_form import CORES, COUNT, GPU, MEMORY, has_gpu_as_count, read_record, written_count, written_limits
 from vgpu_kubectl.features.advice import risks, strategies
 from vgpu_kubectl.model.amounts import format_quantity
+from vgpu_kubectl.output.commands import DELETE_TIMEOUT
 from vgpu_state import driver
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
@@ -113,7 +114,7 @@ def plan_stop(pod: Document, controller: Controller | None) -> LastingChange:
     """Returns the change that releases the GPUs of the pod, and of the other replicas of its controller."""
     namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
     if controller is None:
-        return plan_edit(pod, None, f"delete pod {name}", _kubectl("delete", f"pod/{name}", "-n", namespace))
+        return plan_edit(pod, None, f"delete pod {name}", _kubectl("delete", f"pod/{name}", "-n", namespace, DELETE_TIMEOUT))
     is_scalable = controller.kind in _SCALABLE and controller.document is not None
     command = _kubectl("scale", str(controller), "-n", namespace, "--replicas=0") if is_scalable else ""
     return replace(plan_edit(pod, controller, f"stop {controller}", command), risk=risks.DELETION)

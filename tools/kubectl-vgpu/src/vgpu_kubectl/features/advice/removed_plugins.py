@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from vgpu_kubectl.features.advice import risks
 from vgpu_kubectl.model.cluster import Cluster, DevicePluginNode
 from vgpu_kubectl.model.objects.plugin_resources import resource_in_taint
+from vgpu_kubectl.output.commands import DELETE_TIMEOUT
 from vgpu_kubectl.output.lists import MAX_LISTED, listed
 
 NO_ENDPOINT = re.compile(r"endpoint not found in cache for a registered resource: (nvidia\.com/[\w.+-]*\w)")
@@ -65,5 +66,7 @@ def notes(cluster: Cluster, hidden: Collection[str]) -> list[str]:
 
 def _advise_deletion(pods: Sequence[str], flags: Sequence[str]) -> str:
     named = (pod.partition("/") for pod in pods[:MAX_LISTED])
-    commands = (shlex.join(("kubectl", "delete", f"pod/{name}", "-n", namespace, *flags)) for namespace, _, name in named)
+    commands = (
+        shlex.join(("kubectl", "delete", f"pod/{name}", "-n", namespace, DELETE_TIMEOUT, *flags)) for namespace, _, name in named
+    )
     return risks.format_with_risk("unless the plugin will return, delete them", risks.DELETION, " && ".join(commands))

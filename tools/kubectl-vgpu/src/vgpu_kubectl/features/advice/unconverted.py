@@ -12,6 +12,7 @@ from vgpu_kube.pods import short_form
 from vgpu_kube.scheduling.nodes import selects_labels
 from vgpu_kubectl.features.advice import risks
 from vgpu_kubectl.features.advice.changes import with_flags
+from vgpu_kubectl.output.commands import DELETE_TIMEOUT
 from vgpu_state import driver
 
 
@@ -77,6 +78,6 @@ def recreate(edit: str, pods: Sequence[Document], flags: Sequence[str] | None) -
 
 def _command(pod: Document) -> str:
     target = shlex.join((f"pod/{pod['metadata']['name']}", "-n", pod["metadata"]["namespace"]))
-    return (
-        f"kubectl delete {target}" if fields.controller(pod) else f"kubectl get {target} -o yaml | kubectl replace --force -f -"
-    )
+    if fields.controller(pod):
+        return f"kubectl delete {target} {DELETE_TIMEOUT}"
+    return f"kubectl get {target} -o yaml | kubectl replace --force -f -"

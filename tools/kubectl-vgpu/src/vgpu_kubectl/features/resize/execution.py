@@ -19,7 +19,7 @@ from vgpu_kubectl.features.resize.policy import manifests, progress
 from vgpu_kubectl.features.resize.policy.obstacles import ExtensionRejected
 from vgpu_kubectl.features.resize.policy.plan import Plan
 from vgpu_kubectl.features.resize.policy.target import Extension, Phase, Target, extension_claims, is_live
-from vgpu_kubectl.output.commands import add_flags
+from vgpu_kubectl.output.commands import DELETE_TIMEOUT, add_flags
 from vgpu_kubectl.output.terminal.printing import print_stderr
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed, Forbidden, NotFound, Rejected
@@ -190,7 +190,7 @@ class Execution:
 
 def delete_command(namespace: str, extensions: Sequence[Extension]) -> str:
     names = " ".join(f"{resource}/{name}" for resource, name in _objects(extensions))
-    return f"kubectl delete -n {namespace} --ignore-not-found {names}"
+    return f"kubectl delete -n {namespace} --ignore-not-found {names} {DELETE_TIMEOUT}"
 
 
 def check_admitted(api: Api, documents: Sequence[Document]) -> None:

@@ -22,6 +22,7 @@ from vgpu_kubectl.features.doctor.policy.workload_checks import option_of
 from vgpu_kubectl.model.events import last_seen, written_at
 from vgpu_kubectl.model.installed.workloads import REINSTALL, Installation, services_of
 from vgpu_kubectl.model.objects.conditions import find_condition
+from vgpu_kubectl.output.commands import DELETE_TIMEOUT
 from vgpu_state.driver import STARTUP_TAINT
 
 TAINT_KEPT_REASON = "VgpuStartupTaintKept"
@@ -115,7 +116,7 @@ def check_node_claims(claims: Iterable[Document], nodes: Collection[str]) -> Ite
             f"when they are empty: {join_names(sorted(stuck))}",
             "so that new NodeClaims do not wait, add components/karpenter (Helm: components.karpenter=true), and put the "
             "driver's node labels into the NodePool's template; then delete the stuck ones, which drains their nodes: "
-            f"`kubectl delete nodeclaims {' '.join(sorted(stuck))}`; see {_PAGE}#karpenter",
+            f"`kubectl delete nodeclaims {' '.join(sorted(stuck))} {DELETE_TIMEOUT}`; see {_PAGE}#karpenter",
         )
 
 

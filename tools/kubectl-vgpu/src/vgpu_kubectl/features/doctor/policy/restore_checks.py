@@ -12,6 +12,7 @@ from vgpu_kube.extension import target_of_claim
 from vgpu_kube.pods.resource_claims import ENTRY_ANNOTATION, EXTENDED_RESOURCE_ANNOTATION
 from vgpu_kubectl.features.doctor.finding import Finding, join_names, note, wrong
 from vgpu_kubectl.features.doctor.policy.cluster_checks import is_old
+from vgpu_kubectl.output.commands import DELETE_TIMEOUT
 from vgpu_state import driver
 
 _PAGE = "docs/operate/backup.md"
@@ -61,7 +62,7 @@ class OrphanFinder:
             yield note(
                 "these generated claims have no owner, and no pod uses them, but they count against ResourceQuotas: "
                 + join_names([f"{namespace}/{name}" for name in sorted(names)]),
-                f"run `kubectl delete -n {namespace} resourceclaims {' '.join(sorted(names))}`; see {_PAGE}",
+                f"run `kubectl delete -n {namespace} resourceclaims {' '.join(sorted(names))} {DELETE_TIMEOUT}`; see {_PAGE}",
             )
 
 
@@ -91,5 +92,5 @@ def _stale_extensions(namespace: str, stale: Collection[_Extension]) -> Finding:
     return report(
         "these extensions are for pods that have terminated or no longer exist: "
         + join_names([f"{namespace}/{extension.name}" for extension in stale]),
-        f"run `kubectl delete -n {namespace} --ignore-not-found {' '.join(objects)}`; see {_PAGE}",
+        f"run `kubectl delete -n {namespace} --ignore-not-found {' '.join(objects)} {DELETE_TIMEOUT}`; see {_PAGE}",
     )

@@ -27,6 +27,7 @@ from vgpu_kubectl.features.advice.rollout import plan_strategy
 from vgpu_kubectl.features.why.snapshot import read_pod
 from vgpu_kubectl.features.why.tenant.view import NamespaceView
 from vgpu_kubectl.model.amounts import format_quantity
+from vgpu_kubectl.output.commands import DELETE_TIMEOUT
 
 # A change of their template replaces a pending pod. A StatefulSet waits for that pod, so it must be deleted.
 _REPLACING = ("Deployment", "DaemonSet", "StatefulSet")
@@ -116,7 +117,7 @@ def _unblocking(pod: Document, view: NamespaceView) -> list[str]:
         return []
     is_on_delete = fields.mapping(view.controller.document["spec"], "updateStrategy").get("type") == "OnDelete"
     is_kept = is_on_delete or view.controller.kind == "StatefulSet"
-    return [_kubectl(pod, "delete", f"pod/{pod['metadata']['name']}")] if is_kept else []
+    return [_kubectl(pod, "delete", f"pod/{pod['metadata']['name']}", DELETE_TIMEOUT)] if is_kept else []
 
 
 def _clause(pod: Document, change: LastingChange, view: NamespaceView | None, *then: str) -> str:

@@ -23,6 +23,7 @@ from vgpu_kubectl.features.doctor.policy.cluster_checks import is_old
 from vgpu_kubectl.features.doctor.policy.workload_checks import is_selected, option_of
 from vgpu_kubectl.model.objects.conditions import changed_at, is_true
 from vgpu_kubectl.model.usability import allocated_gpus
+from vgpu_kubectl.output.commands import DELETE_TIMEOUT
 from vgpu_state import driver
 
 POOL_LABEL = "karpenter.sh/nodepool"
@@ -154,7 +155,7 @@ def check_drift(drifted: Mapping[str, str], claims: Iterable[Document]) -> Itera
             "these nodes have drifted, but Karpenter launches no replacement for pods with GPU claims, so they keep their old "
             f"image and settings until they expire: {join_names(nodes)}",
             "delete their NodeClaims one at a time, which drains each node, and its pods are down until they have another: "
-            f"`kubectl delete nodeclaims/{drifted[nodes[0]]}`; see {_PAGE}#drift",
+            f"`kubectl delete nodeclaims/{drifted[nodes[0]]} {DELETE_TIMEOUT}`; see {_PAGE}#drift",
         )
 
 
