@@ -11,6 +11,7 @@ import asyncio
 import importlib
 import json
 import os
+import ssl
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing, suppress
 from datetime import datetime
@@ -70,8 +71,12 @@ async def connect(
             ) from exc
     configuration.proxy = configuration.proxy or proxy_for(configuration.host or "", os.environ)
     trust = _trust_store(configuration)
-    configuration.ssl_ca_cert = None  # the client's own context is not used, and it rejects some files that Go accepts
-    api = client.ApiClient(configuration)
+    try:
+        api = client.ApiClient(configuration)
+    except ssl.SSLError:
+        # Its own context is not used, but rejects some files that Go accepts. Without a file, it slowly loads the system's CAs.
+        configuration.ssl_ca_cert = None
+        api = client.ApiClient(configuration)
     api.user_agent = user_agent
     api.rest_client.pool_manager = _Session(api.rest_client.pool_manager, trust)
     memory.freeze_heap()

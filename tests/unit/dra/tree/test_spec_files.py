@@ -60,6 +60,7 @@ def test_check_of_a_current_claim_does_not_wait_for_the_write_of_another(node, s
     with ThreadPoolExecutor() as threads, specs._lock:  # as by a write to a slow disk
         new = threads.submit(specs.write, SECOND, spec_of(SECOND))
         assert threads.submit(specs.write, FIRST, spec_of(FIRST)).result(PATIENCE_S) is False
+        threads.submit(specs.remove, THIRD).result(PATIENCE_S)  # as for an extension, which has no shared devices
         assert not new.done()
 
     assert (new.result(), stored(node)) == (True, {"shared.vgpu": [FIRST, SECOND]})

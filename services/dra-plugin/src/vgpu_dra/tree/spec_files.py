@@ -62,6 +62,8 @@ class SpecFiles:
     def remove(self, uid: str) -> None:
         """Removes the claim's devices. On a full disk they stay in a shared spec until a later call has room to rewrite it."""
         durable.remove_file(self._path(uid))
+        if self._lock.locked() and not self.is_shared(ClaimUid(uid)):
+            return  # as in `_share`: the removal of an extension holds the lock of its target
         with self._lock:
             self._removed.add(uid)
             try:
