@@ -13,7 +13,7 @@ SYFT := build/syft
 REQUIRE := @sh tests/check_requirements.sh
 
 .DEFAULT_GOAL := help
-.PHONY: help check has-compiler has-git venv native demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release pin-library check-library image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
+.PHONY: help check has-compiler has-git venv native demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu budget-latency resize-time packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release pin-library check-library image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
 
 ##@ Try it
 
@@ -287,6 +287,9 @@ resize-time: $(READY) native nvidia image-archives  ## how long `kubectl vgpu re
 
 budget-cpu: $(READY)  ## the CPU time of a budget decision behind 5000 gated pods, beside none (root; TABLE="--pods 1000")
 	PYTHONPATH=tests/support $(BIN)/python benchmarks/budget_queue.py $(TABLE)
+
+budget-latency: $(READY)  ## the time to schedule a Job with a budget behind a slow API server, beside none (after `make cluster`; TABLE="--rounds 1")
+	PYTHONPATH=tests/support:benchmarks $(BIN)/python benchmarks/budget_latency.py $(TABLE)
 
 placement: $(READY) $(PLOT)/.ready  ## where the real scheduler puts GPU pods, with packing on and off (after `make cluster`; TRACE=path, TABLE="--seeds 5")
 	PYTHONPATH=tests/support:benchmarks $(BIN)/python -m vgpu_placement $(if $(TRACE),--trace "$(TRACE)") $(if $(K8S),--release $(K8S)) $(TABLE)

@@ -34,7 +34,7 @@ _IDENTITIES = (
     Identity(name="kube-scheduler", user="system:kube-scheduler"),
 )
 # Without the node lifecycle controller, which would taint the nodes because no kubelet reports for them.
-_CONTROLLERS = "deployment-controller,replicaset-controller,resourceclaim-controller,serviceaccount-controller"
+_CONTROLLERS = "deployment-controller,job-controller,replicaset-controller,resourceclaim-controller,serviceaccount-controller"
 # With the default limits, the clients and not the scheduler would set the pace.
 _CLIENT_LIMITS = ("--kube-api-qps=500", "--kube-api-burst=1000")
 # Source: kubernetes pkg/kubeapiserver/default_storage_factory_builder.go.
@@ -61,11 +61,11 @@ class ControlPlane:
         certificates.make(_IDENTITIES)
         self._programs, self._stack = programs, stack
         self._processes: dict[str, ClusterProcess] = {}
-        self._api_port = free_port()
+        self.api_port = free_port()
         for name in ("admin", "kube-controller-manager", "kube-scheduler"):
-            self.kubeconfig(name).write_text(config.kubeconfig(certificates, name, f"https://127.0.0.1:{self._api_port}"))
+            self.kubeconfig(name).write_text(config.kubeconfig(certificates, name, f"https://127.0.0.1:{self.api_port}"))
         self.api = Api(
-            self._api_port,
+            self.api_port,
             authority=str(certificates.authority),
             certificate=str(certificates.certificate("admin")),
             key=str(certificates.key("admin")),
@@ -107,11 +107,11 @@ class ControlPlane:
         self._processes["kube-scheduler"].kill()
         self._run(self._client("kube-scheduler", "kube-scheduler", f"--config={file}", path="/readyz"))
 
-    def run_module(self, component: Component) -> None:
-        """Runs Python with the component's arguments as the cluster's administrator. It replaces a process of that name."""
+    def run_module(self, component: Component, *, kubeconfig: str = "admin") -> None:
+        """Runs Python with the component's arguments and the kubeconfig of that name. It replaces a process of that name."""
         if component.name in self._processes:
             self._processes[component.name].kill()
-        arguments = (f"KUBECONFIG={self.kubeconfig('admin')}", sys.executable, *component.arguments)
+        arguments = (f"KUBECONFIG={self.kubeconfig(kubeconfig)}", sys.executable, *component.arguments)
         self._launch(replace(component, arguments=arguments), Path("/usr/bin/env")).wait_healthy()
 
     def _run(self, *components: Component) -> None:
@@ -127,7 +127,7 @@ class ControlPlane:
 
     def _api_server(self, etcd_port: int) -> Component:
         arguments = (
-            *self._serving(self._api_port),
+            *self._serving(self.api_port),
             f"--etcd-servers=http://127.0.0.1:{etcd_port}",
             "--advertise-address=127.0.0.1",
             "--endpoint-reconciler-type=none",
@@ -140,7 +140,7 @@ class ControlPlane:
             f"--service-account-key-file={self.certificates.service_account_public_key}",
             *(f"--runtime-config={one}" for one in self._programs.runtime_config),
         )
-        return Component(name="kube-apiserver", arguments=arguments, port=self._api_port, scheme="https", path="/readyz")
+        return Component(name="kube-apiserver", arguments=arguments, port=self.api_port, scheme="https", path="/readyz")
 
     def _client(self, name: str, user: str, *more: str, path: str = "/healthz") -> Component:
         port = free_port()

@@ -31,6 +31,7 @@ _WITHOUT_PACKING = (
     "components/webhook/admission.yaml",
 )
 _PACKING = "components/packing/admission.yaml"
+_SHORT_FORM = "components/webhook/short-form.yaml"
 _PATIENT = Path(__file__).parents[2] / "tests/support/vgpu_testkit/webhook/patient.py"
 _IS_ODD = "object.metadata.name.matches('[13579]$')"
 _ADMISSION = "/apis/admissionregistration.k8s.io/v1"
@@ -51,6 +52,7 @@ class Replica:
     name: str
     is_patient: bool
     port: int = field(default_factory=free_port)
+    kubeconfig: str = "admin"
 
     def run(self, plane: ControlPlane, *arguments: str) -> None:
         """Starts or restarts it, and returns when it is ready."""
@@ -63,7 +65,8 @@ class Replica:
         )
         (plane.root / self.name).mkdir(exist_ok=True)
         command = (*(("-P", str(_PATIENT)) if self.is_patient else ("-m", "vgpu_webhook")), *options, *arguments)
-        plane.run_module(Component(name=self.name, arguments=command, port=probes, scheme="http", path="/readyz"))
+        component = Component(name=self.name, arguments=command, port=probes, scheme="http", path="/readyz")
+        plane.run_module(component, kubeconfig=self.kubeconfig)
 
     def entry(self, plane: ControlPlane, shipped: Object) -> Object:
         """Returns the entry of a webhook configuration that calls this replica."""
@@ -75,17 +78,18 @@ class Replica:
 def install(plane: ControlPlane, pods: Sequence[Pod], *, has_packing: bool, is_patient: bool = False) -> Replica:
     """Returns the webhook when these pods can be created: their claim templates exist, and the webhook is ready."""
     webhook = Replica(name="webhook", is_patient=is_patient)
-    for file in (*_WITHOUT_PACKING, *[_PACKING] * has_packing):
-        for document in yaml.safe_load_all((_DEPLOY / file).read_text()):
-            if "webhooks" in document:
-                document["webhooks"] = [webhook.entry(plane, entry) for entry in document["webhooks"]]
-            plane.api.create(_COLLECTIONS[document["kind"]], document)
+    _create(plane, (*_WITHOUT_PACKING, *[_PACKING] * has_packing), webhook)
     webhook.run(plane)
     for gpu_percent in sorted({pod.gpu_percent for pod in pods}):
         plane.api.create(_TEMPLATES, documents.claim_template(gpu_percent))
     if has_packing:
         _wait_for_packing(plane, pods[0])
     return webhook
+
+
+def install_short_form(plane: ControlPlane, service: Replica) -> None:
+    """Creates the objects without packing and with the short form. The entries call the port of `service`."""
+    _create(plane, (*_WITHOUT_PACKING, _SHORT_FORM), service)
 
 
 def enable_hints(plane: ControlPlane, webhook: Replica) -> Replica:
@@ -112,6 +116,15 @@ def enable_hints(plane: ControlPlane, webhook: Replica) -> Replica:
 def is_steered(pod: Object) -> bool:
     """Whether packing has changed a pod of the benchmark. The webhook fails open, so a timeout leaves a pod unchanged."""
     return "affinity" in pod["spec"]
+
+
+def _create(plane: ControlPlane, files: Sequence[str], webhook: Replica) -> None:
+    for file in files:
+        for document in yaml.safe_load_all((_DEPLOY / file).read_text()):
+            if "webhooks" in document:
+                document["webhooks"] = [webhook.entry(plane, entry) for entry in document["webhooks"]]
+            if not document["kind"].startswith("ClusterRole"):  # the webhook runs as the administrator
+                plane.api.create(_COLLECTIONS[document["kind"]], document)
 
 
 def _wait_for_packing(plane: ControlPlane, pod: Pod) -> None:
