@@ -304,7 +304,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/operate/setup.md": {"--install-nvidia-plugin"},  # of eksctl
         "docs/use/simulated-gpus.md": {"--for", "--from-file"},
     }.get(name, set())
-    if name == "docs/reference/performance.md":
+    if name in ("docs/reference/performance.md", "docs/dev/service-costs.md"):
         known |= {flag for file in (ROOT / "benchmarks").rglob("*.py") for flag in re.findall(r"--[a-z-]+", file.read_text())}
     if name == "docs/reference/flags.md":
         known |= set(re.findall(r"--[a-z-]+", describe_flags()))

@@ -17,6 +17,12 @@ def test_each_block_that_a_test_selects_by_its_text_is_on_its_page_once():
     assert {pair: count for pair, count in counts.items() if count != 1} == {}, "update the call of step_with"
 
 
+def test_the_uninstall_page_switches_a_node_back_as_the_tested_block_does():
+    tested = manual.step_with("docs/migrate/node-by-node.md", "manager.nvidia.com/vgpu-")
+
+    assert manual.step_with("docs/operate/uninstall.md", "kubectl drain") == tested
+
+
 def _selections(module):
     """Yields the page and the text of each call of `step_with` whose arguments are literals or constants of the module."""
     constants = {}
