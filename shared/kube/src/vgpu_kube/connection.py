@@ -78,7 +78,7 @@ async def connect(
         configuration.ssl_ca_cert = None
         api = client.ApiClient(configuration)
     api.user_agent = user_agent
-    api.rest_client.pool_manager = _Session(api.rest_client.pool_manager, trust)
+    api.rest_client.pool_manager = _Session(api.rest_client.pool_manager, trust)  # type: ignore[assignment]
     memory.freeze_heap()
     return api
 
