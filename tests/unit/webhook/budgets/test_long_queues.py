@@ -8,7 +8,9 @@ from vgpu_daemon import waiting
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.budgets import Lab, start_replica
+from vgpu_testkit.webhook.objects import allocated, claim, devices
 from vgpu_testkit.webhook.queues import budget_namespace, gated, generated, pending_pod, share
+from vgpu_testkit.webhook.slices import L4, gpu, slice_of
 
 _DECISION = ["list resourceclaims", "get namespaces", "get leases"]  # they are concurrent, and the list has one item
 
@@ -167,3 +169,28 @@ async def test_lowered_budget_applies_before_the_watch_has_seen_it(lab: Lab) -> 
         lab.server.put("namespaces", budget_namespace(10))
 
         assert await lab.create(share("next", 11)) == (Mentions("limited to 10 GiB"),)
+
+
+async def test_charge_of_a_claim_follows_the_gpus_its_class_and_its_allocation(bench: Bench, lab: Lab) -> None:
+    async def charge() -> tuple[str, ...]:
+        await bench.settle()
+        return await lab.create(share("next", 100))
+
+    ours = "device.attributes['manager.nvidia.com']"
+    whole_gpus, only_l4 = (
+        {"metadata": {"name": "mine"}, "spec": {"selectors": [{"cel": {"expression": f"{ours}.type == 'gpu'{more}"}}]}}
+        for more in ("", f" && {ours}.productName == '{L4}'")
+    )
+    lab.server.put("deviceclasses", whole_gpus)
+    lab.server.put("resourceslices", slice_of("small", gpu(0, L4)))
+    whole = lab.server.put("resourceclaims", claim("whole", a=devices("mine")))
+    assert await charge() == (Mentions("whole 22.4 GiB"),)
+
+    lab.server.put("resourceslices", slice_of("node-a", gpu(0)))
+    assert await charge() == (Mentions("whole 79.6 GiB"),)
+
+    lab.server.put("deviceclasses", only_l4)
+    assert await charge() == (Mentions("whole 22.4 GiB"),)
+
+    lab.server.put("resourceclaims", allocated(whole, {"a": "gpu-0"}))
+    assert await charge() == (Mentions("whole 79.6 GiB"),)

@@ -80,7 +80,10 @@ class UsageCache:
         self._amount_of = amount_of
         self._pods = VersionedWatchCache(api, "/api/v1/pods", _keep_pod, fields=UNSCHEDULED_PODS)
         self._ledgers: dict[str, Ledger] = {}
+        # Sizing every charged claim again would be most of a decision's CPU time.
+        self._observed: dict[Key, ObservedClaim] = {}
         self._is_needed = asyncio.Event()
+        cluster.device_listeners.append(self._observed.clear)
         self._claims.listeners.append(self._note_claim)
         self._pods.listeners.append(self._note_pod)
         cluster.namespaces.listeners.append(self._note_namespace)
@@ -159,8 +162,10 @@ class UsageCache:
             return 0
 
     def _find(self, namespace: str, name: str) -> ObservedClaim | None:
-        kept = self._claims.get(namespace, name)
-        return None if kept is None else self._observe_kept(kept)
+        key = namespace, name
+        if key not in self._observed and (kept := self._claims.get(*key)) is not None:
+            self._observed[key] = self._observe_kept(kept)
+        return self._observed.get(key)
 
     def _observe_kept(self, kept: Document) -> ObservedClaim:
         facts: BudgetFacts = kept["budget"]
@@ -180,6 +185,7 @@ class UsageCache:
         return self._ledgers[namespace]
 
     def _note_claim(self, key: Key, before: Document | None, now: Document | None) -> None:
+        self._observed.pop(key, None)
         if (ledger := self._ledgers.get(key[0])) is None:
             return
         if before is not None:

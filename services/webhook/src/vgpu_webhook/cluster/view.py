@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from typing import Any
 
 from vgpu_kube.cluster.kept import keep_claim_for_budgets, keep_class, keep_metadata, keep_template, reduced_spec
@@ -10,7 +10,7 @@ from vgpu_kube.cluster.watched import VersionedWatchCache, WatchCache
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiNotFound, ApiRejected, ApiUnavailable
 from vgpu_kube.requests.asked import RequestedDevices, selectors_of
-from vgpu_kube.requests.hardware import Hardware, read_slice
+from vgpu_kube.requests.hardware import Hardware, SliceDevices, read_slice
 from vgpu_kube.requests.kinds import read_kinds
 from vgpu_kube.requests.nvidia import translate_claim
 from vgpu_kube.requests.topology import as_written
@@ -23,13 +23,17 @@ _DEVICES = "/apis/resource.k8s.io/v1"
 
 
 class ClusterView:
-    """The objects of the cluster that matter to GPUs, as they were a moment ago."""
+    """The objects of the cluster that matter to GPUs, as they were a moment ago.
+
+    `device_listeners` are called after each change of a ResourceSlice or a DeviceClass.
+    """
 
     def __init__(self, api: KubeApi) -> None:
         self._api = api
         self.hardware = Hardware()
         self.scheduler = Scheduler(api)
-        self.classes = WatchCache(api, f"{_DEVICES}/deviceclasses", keep_class)
+        self.device_listeners: list[Callable[[], None]] = []
+        self.classes = WatchCache(api, f"{_DEVICES}/deviceclasses", keep_class, on_change=self._note_devices)
         self.gone_claims = DeletedUids()
         self.claims = VersionedWatchCache(api, f"{_DEVICES}/resourceclaims", keep_claim_for_budgets)
         self.claims.listeners.append(self.gone_claims.note)
@@ -41,7 +45,7 @@ class ClusterView:
             f"{_DEVICES}/resourceslices",
             read_slice,
             fields=f"spec.driver={driver.NAME}",
-            on_change=self.hardware.note,
+            on_change=self._note_slice,
         )
         self._all: dict[str, WatchCache[Any]] = {
             "classes": self.classes,
@@ -112,3 +116,11 @@ class ClusterView:
             except (ApiUnavailable, ApiRejected):
                 pass  # an unknown state causes no warning
         return True
+
+    def _note_slice(self, key: object, before: SliceDevices | None, now: SliceDevices | None) -> None:
+        self.hardware.note(key, before, now)
+        self._note_devices()
+
+    def _note_devices(self, *_change: object) -> None:
+        for listener in self.device_listeners:
+            listener()
