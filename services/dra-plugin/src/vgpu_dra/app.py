@@ -45,7 +45,7 @@ from vgpu_dra.wiring import node_state, startup
 from vgpu_dra.wiring.control_plane import ControlPlane
 from vgpu_dra.wiring.gpus import gpu_watch, setup_file
 from vgpu_dra.wiring.health import health_check
-from vgpu_dra.wiring.overruns import overrun_watch
+from vgpu_dra.wiring.overruns import foreign_state_watch, overrun_watch
 from vgpu_dra.wiring.peers import PeerServices
 from vgpu_dra.wiring.standby import Standby
 from vgpu_gpus.health.taints import Taints
@@ -103,6 +103,7 @@ class App:
             on_fault=partial(self._recorder.node, Reason.DISK_UNWRITABLE),
         )
         self._overruns = overrun_watch(settings, state, self._nvml, self._calls)
+        self._foreign_state = foreign_state_watch(state, self._nvml, self._calls, plane)
 
         # For kubelet.
         lookup = ClaimLookup(source, self._peers.mode, ClaimConsumers(pods, self._workers), self._control_plane)
@@ -232,6 +233,7 @@ class App:
             "labels": label_watch.serve(self._state.node.labels, self._workers),
             "library": self._library.serve(every_s=self._settings.gpu_poll_s),
             "overruns": self._overruns.serve(),
+            "foreign state": self._foreign_state.serve(),
             "reservations": self._state.claims.reservations.serve(
                 self._recorder, taints=self._taints, on_change=self._offer_changed
             ),

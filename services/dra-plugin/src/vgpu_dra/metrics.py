@@ -182,6 +182,24 @@ class Metrics:
         )
         self.registry.register(_ByLabel(gauge, excess))
 
+    def watch_foreign_state(
+        self, *, memory: Callable[[], Mapping[tuple[str, str], int]], compute_mode: Callable[[], Mapping[tuple[str, str], int]]
+    ) -> None:
+        memory_gauge = Gauge(
+            "vgpu_dra_foreign_memory_bytes",
+            "GPU memory in use outside all shares, if less than the published capacity is left; harmful if shares lack it now",
+            ("uuid", "harmful"),
+            registry=None,
+        )
+        self.registry.register(_ByLabel(memory_gauge, memory))
+        mode_gauge = Gauge(
+            "vgpu_dra_foreign_compute_mode",
+            "1 for each GPU that has or accepts shares, and is not in the default compute mode",
+            ("uuid", "mode"),
+            registry=None,
+        )
+        self.registry.register(_ByLabel(mode_gauge, compute_mode))
+
     def watch_taints(self, of_devices: Callable[[], Taints]) -> None:
         """Adds a gauge that counts the tainted GPUs and MIG devices at each scrape."""
         tainted = Gauge(

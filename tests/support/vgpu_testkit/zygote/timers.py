@@ -35,6 +35,7 @@ KUBELET_DISCONNECT = "vgpu_dra.kubelet.sockets:_DISCONNECT_S"
 RETIRE_SOCKETS = "vgpu_dra.kubelet.sockets:RETIRE_S"
 STANDBY_YIELD = "vgpu_dra.wiring.standby:_YIELD_S"
 OVERRUN_POLL = "vgpu_dra.overruns.watch:POLL_S"
+FOREIGN_STATE_POLL = "vgpu_dra.overruns.foreign_watch:POLL_S"
 
 _DEADLINES = (
     FIRST_INVENTORY,
@@ -46,6 +47,7 @@ _DEADLINES = (
     NRI_LEASE,
     PID_REFRESH,
     OVERRUN_POLL,
+    FOREIGN_STATE_POLL,
     MONITOR_SOURCE_DEADLINE,
     "vgpu_daemon.http.active_instance:_TIMEOUT_S",
     "vgpu_device.kubelet.resource_socket:_STREAM_S",

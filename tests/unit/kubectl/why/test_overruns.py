@@ -6,8 +6,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from vgpu_state.objects import overruns
+from vgpu_state.objects import foreign_state, overruns
 from vgpu_state.objects.claim_usage import ClaimReading, encode_data
+from vgpu_state.objects.foreign_state import ForeignState
 from vgpu_state.objects.overruns import NeighborOverrun, Overrun
 from vgpu_state.usage import DeviceUsage
 from vgpu_testkit.kubectl.tenant import Tenant
@@ -267,3 +268,65 @@ def test_another_exit_is_not_taken_for_the_stop(scene, at, code, reason):
         [out_of_memory, waiting] if reason == "OOMKilled" else [waiting, f"container main exited with code {code}"]
     )
     assert "killed" not in "".join(scene.tenant.why("web"))
+
+
+def foreign(scene, at, **found):
+    scene.event(foreign_state.REASON, at, message=foreign_state.warning_message(ForeignState(gpu_uuid=GPU, **found)))
+
+
+def foreign_ended(scene, at, kind):
+    ended = foreign_state.ForeignStateEnded(gpu_uuid=GPU, kind=kind, at=scene.now - timedelta(seconds=at))
+    scene.event(foreign_state.REASON, at, message=foreign_state.ended_message(ended))["type"] = "Normal"
+
+
+@pytest.mark.parametrize(
+    ("ended", "advice"),
+    [
+        ("", "ask the cluster's operator, for whom `kubectl vgpu doctor node-a` has the remedy: docs/operate/foreign-state.md"),
+        ("compute mode", "ask the cluster's operator"),
+        ("memory", "that is no longer reported, so restart the program with the same share"),
+    ],
+)
+def test_foreign_memory_is_the_cause_instead_of_a_size(scene, ended, advice):
+    scene.logs(ERROR, at=60)
+    scene.crashes(at=59)
+    foreign(scene, 70, memory_bytes=12 * GIB)
+    if ended:
+        foreign_ended(scene, 30, ended)
+
+    assert scene.why() == [
+        "container main ran out of GPU memory: PyTorch failed when it requested 2.0 GiB; at that time, 12.0 GiB of its GPU "
+        "(GPU-0003) were in use outside all shares",
+        Mentions(f"a larger share does not help against that; {advice}"),
+    ]
+
+
+def test_foreign_memory_that_had_ended_before_the_error_is_not_its_cause(scene):
+    scene.logs(ERROR, at=60)
+    foreign(scene, 150, memory_bytes=12 * GIB)
+    foreign_ended(scene, 100, "memory")
+
+    assert scene.why() == OWN_FAULT
+
+
+def test_allocation_above_the_share_gets_a_size_and_the_foreign_memory_too(scene):
+    scene.logs(ERROR.replace("2.00", "9.00"), at=60)
+    foreign(scene, 70, memory_bytes=12 * GIB)
+
+    assert scene.why()[1:] == [Mentions("fits that allocation"), Mentions("can fail because 12.0 GiB of its GPU")]
+
+
+@pytest.mark.parametrize(
+    ("reason", "expected"),
+    [
+        ("", "can fail because the compute mode of its GPU (GPU-0003) is EXCLUSIVE_PROCESS, so only one process at a time"),
+        ("Error", "may have failed because the compute mode"),
+        ("OOMKilled", "ran out of main memory"),
+    ],
+)
+def test_compute_mode_is_named_unless_the_exit_has_another_cause(scene, reason, expected):
+    if reason:
+        scene.crashes(at=59, reason=reason)
+    foreign(scene, 70, compute_mode="EXCLUSIVE_PROCESS")
+
+    assert scene.why() == [Mentions(f"container main {expected}")]

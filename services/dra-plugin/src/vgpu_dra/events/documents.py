@@ -15,7 +15,7 @@ from vgpu_kube import extension
 from vgpu_kube.pools import selection
 from vgpu_state.claims import ClaimRef, PodRef
 from vgpu_state.ids import NodeName
-from vgpu_state.objects import overruns
+from vgpu_state.objects import foreign_state, overruns
 
 COMPONENT = "vgpu-dra-plugin"
 
@@ -58,6 +58,7 @@ class Reason(StrEnum):
     NEIGHBOR_OVERRUN = overruns.REASON_NEIGHBOR
     OVERRUN_STOPPED = overruns.REASON_STOPPED
     OVERRUN_ENDED = overruns.REASON_ENDED
+    FOREIGN_STATE = foreign_state.REASON
 
 
 class Severity(StrEnum):

@@ -10,7 +10,9 @@ from collections.abc import Callable, Iterable, Mapping
 
 from vgpu_daemon.kernel.cgroup import ContainerCgroup
 from vgpu_daemon.kernel.procfs import Procfs
-from vgpu_dra.overruns.policy.shares import Sample
+from vgpu_dra.overruns.policy.shares import NodeClaims, Sample
+from vgpu_dra.partitions.node import Node
+from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.inventory import Gpu
 from vgpu_gpus.use import GpuMemory
 from vgpu_state.ids import GpuUuid
@@ -48,6 +50,16 @@ class Sampler:
     def _locate(self, pids: Iterable[int]) -> dict[int, ContainerCgroup]:
         places = {pid: self._procfs.locate(pid) for pid in pids}
         return {pid: place for pid, place in places.items() if isinstance(place, ContainerCgroup) and place.container_id}
+
+
+def read_claims(ledger: Ledger, node: Node) -> NodeClaims:
+    """Copies the ledger. Call it after sampling, which can take seconds: a resized container must have its new limit."""
+    return NodeClaims(
+        records=list(ledger.records.values()),
+        bindings={(uid, name): binding for uid, name, binding in ledger.all_bindings()},
+        ratios=node.rules.ratios,
+        has_quarantined=bool(ledger.quarantined),
+    )
 
 
 def _unchanged(earlier: Sample, memory: GpuMemory) -> dict[int, ContainerCgroup]:

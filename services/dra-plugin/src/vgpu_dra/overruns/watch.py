@@ -18,8 +18,8 @@ from vgpu_dra.metrics import Metrics
 from vgpu_dra.overruns.policy import shares
 from vgpu_dra.overruns.policy.detection import Detector, Offender, Stop
 from vgpu_dra.overruns.policy.reports import Reports
-from vgpu_dra.overruns.policy.shares import GpuUsage, NodeClaims, NodeLimits, Sample
-from vgpu_dra.overruns.sampler import Sampler
+from vgpu_dra.overruns.policy.shares import GpuUsage, NodeLimits, Sample
+from vgpu_dra.overruns.sampler import Sampler, read_claims
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_dra.tree.reported import ReportedStates
@@ -99,13 +99,7 @@ class OverrunWatch:
 
     def _measure(self) -> list[GpuUsage]:
         samples = self._sample()
-        # After NVML, which can take seconds: a container that was resized meanwhile must have its new limit.
-        claims = NodeClaims(
-            records=list(self._ledger.records.values()),
-            bindings={(uid, name): binding for uid, name, binding in self._ledger.all_bindings()},
-            ratios=self._node.rules.ratios,
-            has_quarantined=bool(self._ledger.quarantined),
-        )
+        claims = read_claims(self._ledger, self._node)
         if self._limits is None or self._limits.claims != claims:
             self._limits = NodeLimits(claims)
         usages = list(map(self._limits.measure, samples))

@@ -22,6 +22,7 @@ from vgpu_dra.pools.node_pool import NodePool
 from vgpu_dra.slices.api import ApiSlices
 from vgpu_dra.slices.node_offer import NodeDevices
 from vgpu_dra.slices.policy.dynamic_mig import MIG_MANAGER_LABEL
+from vgpu_dra.slices.policy.slice_documents import Document
 from vgpu_dra.slices.publisher import SlicePublisher
 from vgpu_dra.slices.stack_check import StackCheck
 from vgpu_dra.startup_taint.policy import ServicesStatus
@@ -90,8 +91,8 @@ class ControlPlane:
             return None
         return f"ResourceSlices are not published yet: {self.api_fault or 'starting'}"
 
-    def published_devices(self) -> dict[str, object] | None:
-        """For /debug/state: the taints of each device in our ResourceSlices. None until this process has published them."""
+    def published_devices(self) -> dict[str, list[Document]] | None:
+        """Returns the taints of each device in our ResourceSlices. None until this process has published them."""
         if (offer := self._publisher.published) is None:
             return None
         return {device["name"]: device.get("taints", []) for devices in offer.gpus for device in devices}

@@ -1,4 +1,4 @@
-"""Constructs the check for memory overruns."""
+"""Constructs the checks for memory overruns and for foreign state."""
 
 from __future__ import annotations
 
@@ -6,9 +6,11 @@ from functools import partial
 
 from vgpu_dra.calls import Calls
 from vgpu_dra.config import Config
+from vgpu_dra.overruns.foreign_watch import ForeignStateWatch
 from vgpu_dra.overruns.kill import kill_container
 from vgpu_dra.overruns.sampler import Sampler
 from vgpu_dra.overruns.watch import OverrunWatch
+from vgpu_dra.wiring.control_plane import ControlPlane
 from vgpu_dra.wiring.node_state import NodeState
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_gpus.nvml.use import ProcessQuery
@@ -25,3 +27,24 @@ def overrun_watch(settings: Config, state: NodeState, nvml: NvmlLibrary, calls: 
         kill=partial(kill_container, state.procfs) if settings.stops_overruns else None,
         stored=state.tree.reported,
     )
+
+
+def foreign_state_watch(state: NodeState, nvml: NvmlLibrary, calls: Calls, plane: ControlPlane | None) -> ForeignStateWatch:
+    """Returns a watch with its own NVML thread, so that it never delays the stop of an overrun."""
+    query = ProcessQuery(nvml)
+    watch = ForeignStateWatch(
+        ledger=state.ledger,
+        node=state.node,
+        sampler=Sampler(query.memory, state.procfs),
+        read_compute_mode=query.compute_mode,
+        schedulable=partial(_schedulable, plane),
+        recorder=calls.recorder,
+    )
+    calls.metrics.watch_foreign_state(memory=watch.memory_gauge, compute_mode=watch.compute_mode_gauge)
+    return watch
+
+
+def _schedulable(plane: ControlPlane | None) -> set[str]:
+    """Returns the published devices without a blocking taint. The GPU of a tainted one may be in use by another stack."""
+    devices = (plane and plane.published_devices()) or {}
+    return {name for name, taints in devices.items() if all(taint["effect"] == "None" for taint in taints)}

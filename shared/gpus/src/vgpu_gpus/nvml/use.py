@@ -29,6 +29,10 @@ _POLLS_PER_SESSION = 12  # while a GPU is missing
 # The enforcement library counts video encoder and decoder utilization towards the compute limit with this weight. Source:
 # vgpu-manager, library/src/cuda_hook.c.
 _CODEC_PERCENT = 85
+_COMPUTE_MODES = {
+    pynvml.NVML_COMPUTEMODE_PROHIBITED: "PROHIBITED",
+    pynvml.NVML_COMPUTEMODE_EXCLUSIVE_PROCESS: "EXCLUSIVE_PROCESS",
+}
 
 
 class UsageReader:
@@ -92,6 +96,10 @@ class ProcessQuery:
     def memory(self, uuid: str) -> GpuMemory:
         """Returns the memory usage of the GPU and its processes. Raises as `processes` does."""
         return self._query(uuid, _read_memory)
+
+    def compute_mode(self, uuid: str) -> str:
+        """Returns the GPU's compute mode, or "" if it is the default or unknown. Raises as `processes` does."""
+        return self._query(uuid, lambda gpu: _COMPUTE_MODES.get(query_optional(lambda: pynvml.nvmlDeviceGetComputeMode(gpu)), ""))
 
     def _query(self, uuid: str, read: Callable[[Any], _T | None]) -> _T:
         if self._overdue is None or self._overdue.done():  # callers do not queue behind a call that hangs

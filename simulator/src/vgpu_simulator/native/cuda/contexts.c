@@ -1,5 +1,6 @@
 /* Contexts, and each thread's stack of current ones. A context takes 300 MiB, or $VGPU_MOCK_CONTEXT_MIB. */
 #include "driver.h"
+#include "ledger.h"
 
 #include <pthread.h>
 #include <stdlib.h>
@@ -56,10 +57,20 @@ static CUcontext new_context(CUdevice ordinal)
     return context;
 }
 
+/* Source: cuda.h, CUcomputemode and CUDA_ERROR_DEVICE_UNAVAILABLE. The clients of MPS count as one process, their server. */
+static bool is_available(const struct device *device)
+{
+    const struct gpu *gpu = device->gpu;
+    if (gpu->compute_mode != EXCLUSIVE_PROCESS || device->is_mps_client || device->held_mib > 0)
+        return gpu->compute_mode != PROHIBITED;
+    return gpu->process_count == 0 && !ledger_is_used(gpu->minor, device->mig);
+}
+
 static CUresult retain(CUcontext context)
 {
     const char *chosen = getenv("VGPU_MOCK_CONTEXT_MIB");
     if (context->users == 0) {
+        REQUIRE(is_available(context->device) ? CUDA_SUCCESS : CUDA_ERROR_DEVICE_UNAVAILABLE);
         context->bytes = (chosen == NULL ? CONTEXT_MIB : strtoull(chosen, NULL, 10)) << 20;
         context->heap_bytes = 0;
         REQUIRE(memory_take(context->device, context->bytes));

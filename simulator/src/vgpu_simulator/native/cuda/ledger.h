@@ -10,7 +10,7 @@ void ledger_open(const char *library);
 /* Records that this process now holds `mib` of the GPU with this minor, in the MIG device `mig` unless that is NULL. */
 bool ledger_hold(uint64_t minor, const struct mig_device *mig, uint64_t mib);
 
-/* Whether a process in any PID namespace holds memory in this MIG device. */
+/* Whether a process in any PID namespace holds memory in this MIG device, or for NULL in the whole GPU. */
 bool ledger_is_used(uint64_t minor, const struct mig_device *mig);
 
 /* Records the percentage of recent time in which this process ran kernels on the GPU with this minor. */

@@ -1,12 +1,13 @@
-/* The compute mode, which processes set and which outlives them: a file beside the state file, one for each GPU. */
+/* The compute mode, which processes set and which outlives them: a file beside the state file, one for each GPU.
+ *
+ * Without that file, the mode is the state's "compute_mode". Only the state reaches containers, so the mock libcuda obeys only that.
+ */
 #include "gate.h"
 
 #include "source.h"
 
 #include <limits.h>
 #include <stdio.h>
-
-enum { DEFAULT_MODE = 0, EXCLUSIVE_THREAD = 1, EXCLUSIVE_PROCESS = 3 };
 
 static void name_file(const struct gpu *gpu, char *file, size_t size)
 {
@@ -20,7 +21,7 @@ EXPORT nvmlReturn_t nvmlDeviceGetComputeMode(nvmlDevice_t device, unsigned *mode
     nvmlReturn_t status = gate_device(__func__, device, mode, &gpu);
     if (status != NVML_SUCCESS)
         return status;
-    *mode = DEFAULT_MODE;
+    *mode = (unsigned)gpu.compute_mode;
     name_file(&gpu, path, sizeof path);
     FILE *file = fopen(path, "re");
     if (file != NULL) {

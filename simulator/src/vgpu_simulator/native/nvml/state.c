@@ -88,6 +88,7 @@ static bool read_gpu(const struct json *node, const struct state *state, struct 
         {"mig_mode", NULLABLE, false, AT(mig_mode), AT(has_mig)},             /* null, not supported */
         {"max_mig_devices", UINT, false, AT(max_mig_devices), 0},             /* 7 */
         {"mig_epoch", UINT, false, AT(mig_epoch), 0},                         /* 0 */
+        {"compute_mode", UINT, false, AT(compute_mode), 0},                   /* 0 */
         {"time_slice", UINT, false, AT(time_slice), 0},                       /* 0 */
         {"numa_node", NULLABLE, false, AT(numa_node), AT(has_numa)},          /* null, not supported */
         {"fabric_clique", NULLABLE, false, AT(fabric_clique), AT(has_fabric)}, /* null, in no fabric of several nodes */

@@ -11,7 +11,7 @@
  *
  * A GPU with "mig_mode": 1 may have "mig_devices": [{"uuid", "profile_id": 19, "start": 0, "gpu_instance": 7}]; all GPUs are of one
  * board, whose profiles the file lists. "profile" is NVML's number for a shape, "id" the board's. "empty_instances" are the GPU
- * instances without a compute instance. The mock itself rewrites both lists, and "time_slice"; see store.h.
+ * instances without a compute instance. The mock itself rewrites both lists, "time_slice" and "compute_mode"; see store.h.
  *
  * A GPU may have "ancestors": [0, 10, 50], the level of what it has in common with each GPU by index, and "nvlinks":
  * ["0000:0F:00.0", "switch", "cpu", null], the far end of each link: the address of a GPU, an NVSwitch that does not show its
@@ -34,6 +34,7 @@
 
 enum { MAX_GPUS = 32, MAX_PROCESSES = 64, MAX_FAULTS = 64, MAX_EVENTS = 1024, TEXT_SIZE = 96 };
 enum { MAX_NVLINKS = 36 };
+enum { DEFAULT_MODE, EXCLUSIVE_THREAD, PROHIBITED, EXCLUSIVE_PROCESS }; /* compute modes */
 enum { MAX_MIG_PROFILES = 32, MAX_MIG_DEVICES = 16 };
 
 struct bus_address {
@@ -95,6 +96,7 @@ struct gpu {
     unsigned mig_device_count, empty_instance_count;
     struct mig_device mig_devices[MAX_MIG_DEVICES], empty_instances[MAX_MIG_DEVICES];
     uint64_t mig_epoch;  /* part of the UUIDs of new MIG devices */
+    uint64_t compute_mode; /* as in nvml.h; see compute_mode.c */
     uint64_t time_slice; /* 0 to 3, as in nvidia-smi compute-policy */
 };
 

@@ -143,10 +143,11 @@ static void put_instances(FILE *out, const char *key, const struct mig_device *a
 
 static bool is_rewritten(const char *key)
 {
-    return strcmp(key, "mig_devices") == 0 || strcmp(key, "empty_instances") == 0 || strcmp(key, "time_slice") == 0;
+    return strcmp(key, "mig_devices") == 0 || strcmp(key, "empty_instances") == 0 || strcmp(key, "time_slice") == 0 ||
+           strcmp(key, "compute_mode") == 0;
 }
 
-/* Writes `node` as JSON. The object `changed` gets its instances and its time slice from `gpu`. */
+/* Writes `node` as JSON. The object `changed` gets its instances and its settings from `gpu`. */
 static void put_node(FILE *out, const struct json *node, const struct json *changed, const struct gpu *gpu)
 {
     if (node->kind == JSON_STRING)
@@ -174,6 +175,8 @@ static void put_node(FILE *out, const struct json *node, const struct json *chan
         put_instances(out, "mig_devices", gpu->mig_devices, gpu->mig_device_count);
         put_instances(out, "empty_instances", gpu->empty_instances, gpu->empty_instance_count);
         fprintf(out, ",\"time_slice\":%" PRIu64, gpu->time_slice);
+        if (gpu->compute_mode != 0)
+            fprintf(out, ",\"compute_mode\":%" PRIu64, gpu->compute_mode);
     }
     putc(node->kind == JSON_OBJECT ? '}' : ']', out);
 }

@@ -21,12 +21,13 @@
 enum { TIME_SLICES = 4, OTHER_ERROR = 255 };
 
 static const char *const names[TIME_SLICES] = {"Default", "Short", "Medium", "Long"};
+static const char *subcommand = " compute-policy";
 static struct view view;
 static char state_file[PATH_MAX];
 
 static int fail(nvmlReturn_t status, const char *why, const char *what)
 {
-    printf("nvidia-smi compute-policy: %s%s\n", why, what);
+    printf("nvidia-smi%s: %s%s\n", subcommand, why, what);
     return status > NVML_ERROR_GPU_IS_LOST ? OTHER_ERROR : (int)status;
 }
 
@@ -165,4 +166,40 @@ int compute_policy(char **arguments)
     if (unknown != NULL || view.count == 0)
         return fail(NVML_ERROR_NOT_FOUND, "found no GPU ", unknown ?: "at all");
     return is_list ? list(chosen) : set(chosen, (unsigned)(*time_slice - '0'));
+}
+
+static nvmlReturn_t change_mode(const struct state *state, struct gpu *gpu, void *mode)
+{
+    (void)state;
+    char set_by_nvml[PATH_MAX + 2 * TEXT_SIZE]; /* see nvml/compute_mode.c */
+    snprintf(set_by_nvml, sizeof set_by_nvml, "%s.compute-mode.%s", state_file, gpu->uuid);
+    unlink(set_by_nvml);
+    gpu->compute_mode = *(unsigned *)mode;
+    return NVML_SUCCESS;
+}
+
+int compute_mode(const char *name, char *ids)
+{
+    static const char *const modes[] = {[DEFAULT_MODE] = "DEFAULT", [PROHIBITED] = "PROHIBITED", [EXCLUSIVE_PROCESS] = "EXCLUSIVE_PROCESS"};
+    unsigned mode = DEFAULT_MODE;
+    uint64_t chosen;
+    subcommand = "";
+    while (mode <= EXCLUSIVE_PROCESS && (modes[mode] == NULL || strcmp(modes[mode], name) != 0))
+        mode++;
+    if (mode > EXCLUSIVE_PROCESS)
+        return fail(NVML_ERROR_INVALID_ARGUMENT, "--compute-mode must be DEFAULT, PROHIBITED or EXCLUSIVE_PROCESS, not ", name);
+    if (!find_state_file())
+        return fail(NVML_ERROR_NO_PERMISSION, "no permission to set a compute mode from a container", "");
+    if (!view_node())
+        return fail(NVML_ERROR_DRIVER_NOT_LOADED, "the driver is not loaded", "");
+    const char *unknown = choose(ids, &chosen);
+    if (unknown != NULL)
+        return fail(NVML_ERROR_NOT_FOUND, "found no GPU ", unknown);
+    for (unsigned i = 0; i < view.count; i++) {
+        nvmlReturn_t status = chosen >> i & 1 ? store_change(state_file, view.gpus[i].gpu->uuid, change_mode, &mode) : NVML_SUCCESS;
+        if (status != NVML_SUCCESS)
+            return fail(status, "cannot set the compute mode of ", view.gpus[i].gpu->uuid);
+    }
+    printf("Set the compute mode to %s.\n", name);
+    return 0;
 }

@@ -17,6 +17,7 @@ static const char help[] = "nvidia-smi of a simulated node. It stands in for NVI
                            "  nvidia-smi --query-gpu=FIELDS --format=csv[,noheader][,nounits]\n"
                            "  nvidia-smi compute-policy [-i GPUS] --list    their time slices\n"
                            "  nvidia-smi compute-policy [-i GPUS] --set-timeslice 0|1|2|3\n"
+                           "  nvidia-smi [-i GPUS] --compute-mode=DEFAULT|PROHIBITED|EXCLUSIVE_PROCESS\n"
                            "  nvidia-smi --help\n\n"
                            "FIELDS are some of " QUERY_FIELDS ".\n";
 
@@ -46,6 +47,8 @@ int main(int argc, char **argv)
     bool is_list = false;
     if (argc > 1 && strcmp(argv[1], "compute-policy") == 0)
         return compute_policy(argv + 2);
+    if (strncmp(argv[argc - 1], "--compute-mode=", 15) == 0 && (argc == 2 || (argc == 4 && strcmp(argv[1], "-i") == 0)))
+        return compute_mode(argv[argc - 1] + 15, argc == 4 ? argv[2] : NULL);
     for (int i = 1; i < argc; i++)
         if (strcmp(argv[i], "-h") == 0 || strcmp(argv[i], "--help") == 0)
             return fputs(help, stdout) < 0;

@@ -14,7 +14,15 @@ from urllib.parse import urlencode
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.advice import sizes
-from vgpu_kubectl.features.diagnosis.overruns import Container, explain_offender, explain_risk, explain_victim, read_history
+from vgpu_kubectl.features.diagnosis.foreign_state import explain_foreign_memory, explain_foreign_state
+from vgpu_kubectl.features.diagnosis.overruns import (
+    Container,
+    exceeds_share,
+    explain_offender,
+    explain_risk,
+    explain_victim,
+    read_history,
+)
 from vgpu_kubectl.features.diagnosis.shares import ContainerShare, explain_growth
 from vgpu_kubectl.features.why.bound.cuda_errors import OutOfMemory
 from vgpu_kubectl.features.why.bound.engine_errors import find_error, may_be_ollama
@@ -36,13 +44,16 @@ _LOG_TIMEOUT_S = 3.0
 
 def explain_out_of_memory(api: Api, pod: Document) -> Iterator[str]:
     """Yields messages for each container with a claim that has an error in its log, or an overrun on its GPU."""
-    with_claims = [container for container in fields.containers(pod) if fields.claim_references(pod, container)]
-    if not with_claims:
-        return
+    for container in containers_with_claims(api, pod):
+        yield from _explain(container, _find_error(container))
+
+
+def containers_with_claims(api: Api, pod: Document) -> list[Container]:
+    specs = [container for container in fields.containers(pod) if fields.claim_references(pod, container)]
+    if not specs:
+        return []
     history = read_history(api, pod)
-    for container in with_claims:
-        examined = Container(api, pod, container, container_status(pod, container["name"]), history)
-        yield from _explain(examined, _find_error(examined))
+    return [Container(api, pod, spec, container_status(pod, spec["name"]), history) for spec in specs]
 
 
 def read_error(api: Api, pod: Document, container: str, *, now: datetime | None = None) -> OutOfMemory | None:
@@ -90,7 +101,18 @@ def _explain(container: Container, error: OutOfMemory | None) -> Iterator[str]:
     elif not is_error_explained:
         detail = error.detail or (f"when it requested {format_gib(error.denied_bytes)}" if error.denied_bytes else "")
         happened = f"container {container.name} ran out of GPU memory: {error.source} failed {detail}".rstrip()
-        yield from explain_victim(container, error, happened) or _explain_error(container, error, happened)
+        yield from explain_victim(container, error, happened) or _explain_without_overrun(container, error, happened)
+
+
+def _explain_without_overrun(container: Container, error: OutOfMemory, happened: str) -> Iterator[str]:
+    """Explains the error by memory outside all shares, unless it would have occurred on an empty GPU too."""
+    foreign = explain_foreign_memory(container, happened, moment=error.logged_at or container.last_ran_at)
+    if foreign and not (container.share and exceeds_share(error, container.share.limit_bytes)):
+        yield from foreign
+        return
+    yield from _explain_error(container, error, happened)
+    if foreign:  # the larger share needs that memory too
+        yield from explain_foreign_state(container)
 
 
 def _explain_error(container: Container, error: OutOfMemory, happened: str) -> Iterator[str]:

@@ -13,11 +13,12 @@ from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
 from vgpu_kube.fields import claim_names
 from vgpu_kube.scheduling import holds
+from vgpu_kubectl.features.diagnosis.foreign_state import explain_foreign_state
 from vgpu_kubectl.features.diagnosis.limits import find_view
 from vgpu_kubectl.features.diagnosis.node import NodeFaults
 from vgpu_kubectl.features.diagnosis.obstacles import explain_limits, explain_missing_devices
 from vgpu_kubectl.features.diagnosis.old_driver import explain_old_driver
-from vgpu_kubectl.features.diagnosis.out_of_memory import explain_out_of_memory
+from vgpu_kubectl.features.diagnosis.out_of_memory import containers_with_claims, explain_out_of_memory
 from vgpu_kubectl.features.installation import driver
 from vgpu_kubectl.features.why import preemption
 from vgpu_kubectl.features.why.bound import failures, termination
@@ -88,7 +89,9 @@ def _terminated(pod: Document, api: Api) -> list[str]:
 
 
 def _causes_in_logs(pod: Document, api: Api) -> list[str]:
-    return list(explain_out_of_memory(api, pod)) or list(explain_old_driver(api, pod))
+    if causes := list(explain_out_of_memory(api, pod)) or list(explain_old_driver(api, pod)):
+        return causes
+    return [cause for container in containers_with_claims(api, pod) for cause in explain_foreign_state(container)]
 
 
 def _as_companion(claims: Sequence[Document]) -> Iterator[str]:

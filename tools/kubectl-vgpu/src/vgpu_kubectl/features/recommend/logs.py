@@ -46,12 +46,14 @@ def with_logs(api: Api, workloads: Sequence[Workload]) -> list[Workload]:
 
 
 def _checked_for_overrun(api: Api, observed: ObservedAllocation, error: OutOfMemory) -> OutOfMemory:
-    """Marks an error that another container's overrun caused. That victim needs no more, and its peak shows too little."""
+    """Marks an error that an overrun or foreign memory caused. That victim needs no more, and its peak shows too little."""
     if exceeds_share(error, observed.share.limit.memory_bytes):
         return error
     history = read_history(api, observed.target.pod)
     moment = error.logged_at or history.on_node_clock(api.now())
-    return replace(error, is_size_irrelevant=True) if history.of_others(observed.target.container, moment) else error
+    has_foreign_memory = any(state.memory_bytes for state in history.foreign_states(moment))
+    is_victim = has_foreign_memory or history.of_others(observed.target.container, moment)
+    return replace(error, is_size_irrelevant=True) if is_victim else error
 
 
 def _candidates(workload: Workload) -> Iterator[tuple[tuple[bool, bool, int, int], ObservedAllocation]]:

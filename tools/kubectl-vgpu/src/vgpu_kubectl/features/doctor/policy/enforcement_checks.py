@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from vgpu_kubectl.features.doctor.finding import Finding, good, join_names, note, wrong
+from vgpu_kubectl.features.doctor.policy.neighbors import foreign_state
 from vgpu_kubectl.features.installation import unpublished
 from vgpu_kubectl.model.amounts import format_gib
 from vgpu_state.files import library_defects
@@ -71,6 +72,7 @@ class NodeReport:
     mig_obstacle: str = ""
     offenders: tuple[OverrunningContainer, ...] = ()
     unpublished_gpus: tuple[unpublished.UnpublishedGpu, ...] = ()
+    foreign: tuple[foreign_state.Reported, ...] = ()
 
 
 def parse_report(metrics: bytes, node: str = "") -> NodeReport:
@@ -85,6 +87,7 @@ def parse_report(metrics: bytes, node: str = "") -> NodeReport:
         mig_obstacle=obstacle[1].decode() if obstacle else "",
         offenders=tuple(_offender(labels, value) for labels, value in _OVERRUN.findall(metrics)),
         unpublished_gpus=tuple(unpublished.parse_unpublished(node, metrics)),
+        foreign=tuple(foreign_state.parse_foreign_state(metrics)),
     )
 
 
@@ -94,6 +97,7 @@ def check_enforcement(reports: Mapping[str, NodeReport]) -> Iterator[Finding]:
     yield from _check_builds(reports)
     yield from _check_defects(reports)
     yield from _check_overruns(reports)
+    yield from foreign_state.check_foreign_state({node: report.foreign for node, report in reports.items()})
 
 
 def check_disabled_kernel_limits(reports: Mapping[str, NodeReport]) -> Iterator[Finding]:

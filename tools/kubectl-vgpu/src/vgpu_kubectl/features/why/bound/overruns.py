@@ -1,4 +1,4 @@
-"""Reads a pod's Events about overruns, and decides which of them describe a given moment. Pure.
+"""Reads a pod's Events about overruns and foreign state, and decides which of them describe a given moment. Pure.
 
 An Event outlasts its overrun by an hour. A moment is on the clock of the pod's node, like the times of Events and logs.
 """
@@ -13,11 +13,18 @@ from datetime import datetime, timedelta
 from vgpu_kube.documents import Document
 from vgpu_kubectl.model.amounts import format_gib, format_quantity
 from vgpu_kubectl.model.events import last_seen, node_clock_offset
-from vgpu_state.objects import overruns
+from vgpu_state.objects import foreign_state, overruns
+from vgpu_state.objects.foreign_state import ForeignState, ForeignStateEnded
 from vgpu_state.objects.overruns import NeighborOverrun, Overrun, OverrunEnded
 
 PAGE = "docs/operate/overruns.md"
-REASONS = (overruns.REASON_OVERRUN, overruns.REASON_NEIGHBOR, overruns.REASON_STOPPED, overruns.REASON_ENDED)
+REASONS = (
+    overruns.REASON_OVERRUN,
+    overruns.REASON_NEIGHBOR,
+    overruns.REASON_STOPPED,
+    overruns.REASON_ENDED,
+    foreign_state.REASON,
+)
 
 _DETECTION = timedelta(seconds=20)  # a victim can fail this long before the first Event
 _PACING = timedelta(seconds=60)  # dra-plugin can delay the update of an Event by this long
@@ -34,11 +41,13 @@ class _Report:
 
 
 class OverrunHistory:
-    """The overruns on one pod's GPUs. The Events of an earlier pod with the same name are ignored."""
+    """The overruns and the foreign state on one pod's GPUs. The Events of an earlier pod with the same name are ignored."""
 
     def __init__(self, pod: Document, events: Iterable[Document]) -> None:
         self._reports: list[_Report] = []
         self._ends: list[OverrunEnded] = []
+        self._foreign_states: list[tuple[ForeignState, datetime, datetime]] = []
+        self._foreign_ends: list[ForeignStateEnded] = []
         uid = pod["metadata"].get("uid")
         own = [event for event in events if event["involvedObject"].get("uid", uid) == uid]
         self._offset = node_clock_offset(own)
@@ -71,6 +80,15 @@ class OverrunHistory:
                 excess[overrun.gpu_uuid] += overrun.excess_bytes
         return [NeighborOverrun(gpu_uuid=uuid, excess_bytes=amount) for uuid, amount in excess.items()]
 
+    def foreign_states(self, moment: datetime) -> list[ForeignState]:
+        """Returns what others had left on the pod's GPUs at that moment, each with its newest amount."""
+        newest: dict[tuple[str, str], ForeignState] = {}
+        for state, first, last in self._foreign_states:
+            ends = (end.at for end in self._foreign_ends if (end.gpu_uuid, end.kind) == (state.gpu_uuid, state.kind))
+            if _applies(moment, first=first, last=last, ends=ends):
+                newest.setdefault((state.gpu_uuid, state.kind), state)
+        return list(newest.values())
+
     def stop(self, container: str, terminated: Document) -> Overrun | None:
         """Returns the overrun for which dra-plugin killed the container, if that explains this termination."""
         if terminated.get("exitCode") != _KILLED or terminated.get("reason") == "OOMKilled" or not terminated.get("finishedAt"):
@@ -84,18 +102,21 @@ class OverrunHistory:
 
     def _add(self, event: Document) -> None:
         reason, message = event["reason"], event.get("message") or ""
+        first, last = map(datetime.fromisoformat, (event.get("firstTimestamp") or last_seen(event), last_seen(event)))
         if ended := overruns.parse_ended(message):
             self._ends.append(ended)
         elif overrun := overruns.parse_neighbor(message) or overruns.parse_overrun(message):
-            first, last = map(datetime.fromisoformat, (event.get("firstTimestamp") or last_seen(event), last_seen(event)))
             self._reports.append(_Report(overrun=overrun, first=first, last=last, is_stop=reason == overruns.REASON_STOPPED))
+        elif state := foreign_state.parse_warning(message):
+            self._foreign_states.append((state, first, last))
+        elif foreign_end := foreign_state.parse_ended(message):
+            self._foreign_ends.append(foreign_end)
 
     def _at(self, moment: datetime) -> Iterator[_Report]:
-        """Yields the reports that apply at that moment, the newest first. An equal overrun that recurs continues its Event."""
+        """Yields the reports that apply at that moment, the newest first."""
         for report in self._reports:
-            reported = report.last if report.last - _DETECTION <= moment else report.first
-            has_ended = any(end.gpu_uuid == report.overrun.gpu_uuid and reported <= end.at < moment for end in self._ends)
-            if not report.is_stop and not has_ended and report.first - _DETECTION <= moment <= report.last + _REPEATED:
+            ends = (end.at for end in self._ends if end.gpu_uuid == report.overrun.gpu_uuid)
+            if not report.is_stop and _applies(moment, first=report.first, last=report.last, ends=ends):
                 yield report
 
 
@@ -122,3 +143,9 @@ def describe_usage(overrun: Overrun) -> str:
 
 def describe_excess(overrun: NeighborOverrun) -> str:
     return f"{format_gib(overrun.excess_bytes)} more than their limits on its GPU ({overrun.gpu_uuid})"
+
+
+def _applies(moment: datetime, *, first: datetime, last: datetime, ends: Iterable[datetime]) -> bool:
+    """Returns whether a warning with these times describes the moment. An equal finding that recurs continues its Event."""
+    reported = last if last - _DETECTION <= moment else first
+    return first - _DETECTION <= moment <= last + _REPEATED and not any(reported <= end < moment for end in ends)

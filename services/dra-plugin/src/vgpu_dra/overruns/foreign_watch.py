@@ -1,0 +1,135 @@
+"""Polls the GPUs that have or accept shares for what others have left on them, and reports it. It changes nothing on a GPU."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Collection
+from datetime import UTC, datetime
+from functools import partial
+
+import structlog
+
+from vgpu_daemon.workers import Workers
+from vgpu_dra.events.recorder import Recorder
+from vgpu_dra.overruns.policy import shares
+from vgpu_dra.overruns.policy.foreign_state import Finding, GpuHistory, Poll
+from vgpu_dra.overruns.policy.shares import NodeLimits, Sample
+from vgpu_dra.overruns.sampler import Sampler, read_claims
+from vgpu_dra.partitions.node import Node
+from vgpu_dra.tree.ledger import Ledger
+from vgpu_gpus.inventory import Gpu
+from vgpu_state.errors import NotReady
+from vgpu_state.ids import GpuUuid
+from vgpu_state.objects import foreign_state
+
+_log = structlog.get_logger()
+
+# A GPU with a finding is polled this often, so that a pod which fails at once still gets its Event.
+POLL_S = 1.0
+_POLLS_PER_ROUND = 10  # all other GPUs are polled once
+
+
+class ForeignStateWatch:
+    """Polls for foreign state. `schedulable` returns the names of the devices that the scheduler may allocate.
+
+    `read_compute_mode` takes a GPU's UUID, may block for seconds, and raises NotReady.
+    """
+
+    def __init__(  # noqa: PLR0913 - all are keyword-only
+        self,
+        *,
+        ledger: Ledger,
+        node: Node,
+        sampler: Sampler,
+        read_compute_mode: Callable[[str], str],
+        schedulable: Callable[[], Collection[str]],
+        recorder: Recorder,
+    ) -> None:
+        self._ledger = ledger
+        self._node = node
+        self._sampler = sampler
+        self._read_compute_mode = read_compute_mode
+        self._schedulable = schedulable
+        self._recorder = recorder
+        self._workers = Workers()  # its own, so that a slow NVML delays no Prepare
+        self._limits: NodeLimits | None = None
+        self._samples: dict[GpuUuid, Sample] = {}
+        self._histories: dict[GpuUuid, GpuHistory] = {}
+
+    def memory_gauge(self) -> dict[tuple[str, str], int]:
+        """Returns the foreign memory, by GPU and whether it is harmful."""
+        of_memory = (finding for finding in self._findings() if finding.state.memory_bytes)
+        return {(finding.state.gpu_uuid, str(finding.is_harmful).lower()): finding.state.memory_bytes for finding in of_memory}
+
+    def compute_mode_gauge(self) -> dict[tuple[str, str], int]:
+        """Returns 1 for each GPU and its foreign compute mode."""
+        states = (finding.state for finding in self._findings())
+        return {(state.gpu_uuid, state.compute_mode): 1 for state in states if state.compute_mode}
+
+    async def serve(self) -> None:
+        """Polls until cancelled."""
+        while True:
+            for _ in range(_POLLS_PER_ROUND - 1):
+                await asyncio.sleep(POLL_S)
+                if suspects := {uuid for uuid, history in self._histories.items() if history.is_suspect}:
+                    await self._poll([gpu for gpu in self._watched_gpus() if gpu.uuid in suspects])
+            await asyncio.sleep(POLL_S)
+            await self.poll()
+
+    async def poll(self) -> None:
+        """Polls all GPUs once."""
+        gpus = self._watched_gpus()
+        self._histories = {gpu.uuid: self._histories.get(gpu.uuid) or GpuHistory() for gpu in gpus}
+        await self._poll(gpus)
+
+    def _findings(self) -> list[Finding]:
+        return [finding for history in list(self._histories.values()) for finding in history.findings]
+
+    def _watched_gpus(self) -> list[Gpu]:
+        """Omits the GPUs that a claim holds whole: all their memory is its own, and MPS sets their compute mode."""
+        try:
+            inventory = self._node.inventory()
+        except NotReady:
+            return []
+        if self._ledger.quarantined:  # its devices are unknown
+            return []
+        records, schedulable = list(self._ledger.records.values()), self._schedulable()
+        shared = shares.shared_gpus(records)
+        occupied = {result.gpu_uuid for record in records for result in record.results if result.occupies}
+        return [
+            gpu
+            for gpu in inventory.gpus
+            if gpu.uuid not in inventory.lost
+            and (gpu.uuid in shared or (gpu.vgpu_device in schedulable and gpu.uuid not in occupied))
+        ]
+
+    async def _poll(self, gpus: Collection[Gpu]) -> None:
+        for poll in await self._workers.run(partial(self._measure, gpus)) if gpus else ():
+            history = self._histories[poll.usage.gpu.uuid]
+            known = {finding.state.kind for finding in history.findings}
+            for event in history.take_due(poll, now_s=time.monotonic(), now=datetime.now(UTC)):
+                self._recorder.pod(event.pod, event.reason, event.message, event.severity)
+            for state in (finding.state for finding in history.findings if finding.state.kind not in known):
+                _log.warning("foreign state on a GPU", device=state.gpu_uuid, reason=foreign_state.describe(state))
+
+    def _measure(self, gpus: Collection[Gpu]) -> list[Poll]:
+        readings = []
+        for gpu in gpus:
+            try:
+                self._samples[gpu.uuid] = sample = self._sampler.sample(gpu, trusted=self._samples.get(gpu.uuid))
+                readings.append((sample, self._read_compute_mode(gpu.uuid)))
+            except NotReady:  # the health check and the overrun check report that
+                continue
+        claims = read_claims(self._ledger, self._node)
+        if self._limits is None or self._limits.claims != claims:
+            self._limits = NodeLimits(claims)
+        return [
+            Poll(
+                usage=self._limits.measure(sample),
+                memory=sample.memory,
+                compute_mode=compute_mode,
+                held_back_bytes=max(sample.gpu.allocatable_bytes - claims.ratios.published_bytes(sample.gpu), 0),
+            )
+            for sample, compute_mode in readings
+        ]

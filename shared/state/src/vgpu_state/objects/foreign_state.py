@@ -1,0 +1,83 @@
+"""The Events about foreign state: memory or a compute mode that others have left on a GPU, and that keeps shares from working.
+
+dra-plugin writes the messages, and `kubectl vgpu` parses them. The two can have different versions, so a parser needs only a
+message's first sentence, and that sentence must not change.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+REASON = "VgpuForeignGpuState"  # on the pods with a share of the GPU: a Warning while it lasts, and then a Normal Event
+PAGE = "docs/operate/foreign-state.md"
+MEMORY, COMPUTE_MODE = "memory", "compute mode"
+
+_GPU = r"GPU (?P<gpu>[\w-]{1,80})"
+_MEMORY = re.compile(rf"(?P<mib>\d{{1,12}}) MiB of {_GPU} are in use outside all shares\.", re.ASCII)
+_COMPUTE_MODE = re.compile(rf"{_GPU} is in the compute mode (?P<mode>[A-Z_]{{1,40}})\.", re.ASCII)
+_ENDED = re.compile(
+    rf"The (?P<kind>memory|compute mode) of {_GPU} has suited its shares since (?P<at>[\dT:-]{{19}}Z)\.", re.ASCII
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ForeignState:
+    """One finding about a GPU: either the memory in use outside its shares, or a compute mode as nvidia-smi names it."""
+
+    gpu_uuid: str
+    memory_bytes: int = 0
+    compute_mode: str = ""
+
+    @property
+    def kind(self) -> str:
+        return COMPUTE_MODE if self.compute_mode else MEMORY
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ForeignStateEnded:
+    """The time of the first poll at which the finding of this kind no longer applied."""
+
+    gpu_uuid: str
+    kind: str
+    at: datetime
+
+
+def describe_effect(compute_mode: str) -> str:
+    """Returns what the compute mode does to shares. Source: nvml.h, nvmlComputeMode_t."""
+    return "no process can use it" if compute_mode == "PROHIBITED" else "only one process at a time can use it"
+
+
+def describe(state: ForeignState) -> str:
+    """Returns the first sentence of a warning."""
+    if state.compute_mode:
+        return f"GPU {state.gpu_uuid} is in the compute mode {state.compute_mode}."
+    return f"{state.memory_bytes >> 20} MiB of GPU {state.gpu_uuid} are in use outside all shares."
+
+
+def warning_message(state: ForeignState) -> str:
+    effect = describe_effect(state.compute_mode) if state.compute_mode else "this pod can run out of GPU memory below its limit"
+    return f"{describe(state)} So {effect}. Tell the cluster's operator. See {PAGE}"
+
+
+def ended_message(ended: ForeignStateEnded) -> str:
+    return f"The {ended.kind} of GPU {ended.gpu_uuid} has suited its shares since {ended.at.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}."
+
+
+def parse_warning(message: str) -> ForeignState | None:
+    """Parses the result of `warning_message`. Returns None for any other text."""
+    if match := _MEMORY.match(message):
+        return ForeignState(gpu_uuid=match["gpu"], memory_bytes=int(match["mib"]) << 20)
+    if match := _COMPUTE_MODE.match(message):
+        return ForeignState(gpu_uuid=match["gpu"], compute_mode=match["mode"])
+    return None
+
+
+def parse_ended(message: str) -> ForeignStateEnded | None:
+    """Parses the result of `ended_message`. Returns None for any other text."""
+    if match := _ENDED.match(message):
+        with suppress(ValueError):
+            return ForeignStateEnded(gpu_uuid=match["gpu"], kind=match["kind"], at=datetime.fromisoformat(match["at"]))
+    return None

@@ -1,0 +1,82 @@
+"""Foreign state, from the mock NVML through a real dra-plugin to `doctor`'s finding, whose command is then run."""
+
+import re
+import subprocess
+
+from vgpu_kubectl.features.doctor.policy import enforcement_checks
+from vgpu_simulator import polling
+from vgpu_testkit.dra.bench import Container, half_a_gpu
+from vgpu_testkit.messages import Mentions
+from vgpu_testkit.zygote.timers import FOREIGN_STATE_POLL
+
+GPU = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000005"
+
+
+async def start(bench):
+    bench.dra.timers[FOREIGN_STATE_POLL] = 0.02
+    await bench.start()
+
+
+def change_gpu(bench, **fields):
+    bench.node.update_nvml(lambda state: state["gpus"][5].update(fields))
+
+
+async def until_doctor_says(bench, *expected):
+    """Returns the findings about the GPU, once their verdicts and messages are these."""
+    found = []
+
+    async def is_reported():
+        report = enforcement_checks.parse_report((await bench.dra.answer("/metrics"))[1].encode())
+        found[:] = [finding for finding in enforcement_checks.check_enforcement({"node-a": report}) if GPU in finding.said]
+        return [f"{finding.verdict}: {finding.said}" for finding in found] == list(expected)
+
+    await polling.until(is_reported)
+    return found
+
+
+def run_cuda(bench, native, commands):
+    env = {"LD_LIBRARY_PATH": str(bench.node.nvml_library.parent)}
+    return subprocess.run(
+        [native / "cuda-shell", "5"], input=commands, env=env, capture_output=True, text=True, check=False
+    ).stdout
+
+
+def run_smi(bench, arguments):
+    subprocess.run([bench.node.smi, *arguments.split()], env={"LD_PRELOAD": str(bench.node.nvml_library)}, check=True)
+
+
+async def test_memory_is_a_note_until_a_share_lacks_it_and_ends_with_its_process(bench, server, native):
+    claim, container = half_a_gpu(), Container()
+    change_gpu(bench, used_mib=78000, processes=[{"pid": 1, "used_mib": 78000}])
+    await start(bench)
+    await until_doctor_says(bench, Mentions("note:", "further shares", f"node-a, {GPU}: 76.2 GiB"))
+
+    server.claims.put(claim.document())
+    await bench.prepare(claim)
+    await bench.ensure(claim, container)
+
+    (finding,) = await until_doctor_says(bench, Mentions("wrong:", "their shares get less than their limits", "76.2 GiB"))
+    assert finding.advice == Mentions(f"`nvidia-smi -i {GPU}`", "which ends their work", "--device-memory-ratio")
+    assert run_cuda(bench, native, "allocate 6000") == "CUDA_ERROR_OUT_OF_MEMORY\n"
+
+    change_gpu(bench, used_mib=0, processes=[])
+
+    await until_doctor_says(bench)
+    assert run_cuda(bench, native, "allocate 6000") == "ok\n"
+    expected = [("VgpuForeignGpuState", "Warning"), ("VgpuForeignGpuState", "Normal")]
+    await server.until(lambda: [(event["reason"], event["type"]) for event in server.events.of("Pod")] == expected)
+
+
+async def test_command_of_doctor_restores_each_compute_mode(bench, server, native):
+    await start(bench)
+    change_gpu(bench, used_mib=300, processes=[{"pid": 1, "used_mib": 300}])
+    for number, mode in ((2, "PROHIBITED"), (3, "EXCLUSIVE_PROCESS")):
+        change_gpu(bench, compute_mode=number)
+        (finding,) = await until_doctor_says(bench, Mentions("wrong:", f"node-a, {GPU}: {mode}"))
+        assert run_cuda(bench, native, "allocate 1") == "cuDevicePrimaryCtxRetain: CUDA error 46\n"
+
+        (arguments,) = re.findall(r"`nvidia-smi (.*?)`", finding.advice)
+        run_smi(bench, arguments)
+
+        await until_doctor_says(bench)
+        assert run_cuda(bench, native, "allocate 1") == "ok\n"

@@ -1,0 +1,162 @@
+"""What others have left on a GPU of 81559 MiB, and who is told."""
+
+import asyncio
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from vgpu_daemon import run
+from vgpu_dra.events.recorder import NoRecorder
+from vgpu_dra.overruns import foreign_watch
+from vgpu_dra.overruns.foreign_watch import ForeignStateWatch
+from vgpu_dra.overruns.sampler import Sampler
+from vgpu_dra.rules import Ratios
+from vgpu_simulator.node.manifests import Manifest, whole
+from vgpu_testkit.dra.overruns import GPU, OverrunNode
+from vgpu_testkit.dra.values import MIB
+from vgpu_testkit.messages import Mentions
+
+OUTSIDER = 99
+WARNING = (
+    f"70000 MiB of GPU {GPU} are in use outside all shares. So this pod can run out of GPU memory below its limit. "
+    "Tell the cluster's operator. See docs/operate/foreign-state.md"
+)
+
+
+class Scene(OverrunNode, NoRecorder):
+    def __init__(self, tree):
+        super().__init__(tree)
+        self.mode, self.unattributed_mib, self.schedulable, self.told = "", 0, {"vgpu-5"}, []
+        self.watch = ForeignStateWatch(
+            ledger=tree.ledger,
+            node=tree.node,
+            sampler=Sampler(self.read_memory, tree.procfs),
+            read_compute_mode=lambda gpu: self.mode,
+            schedulable=lambda: self.schedulable,
+            recorder=self,
+        )
+
+    def read_memory(self, gpu):
+        memory = super().read_memory(gpu)
+        return replace(memory, used_bytes=memory.used_bytes + self.unattributed_mib * MIB)
+
+    def pod(self, pod, reason, note, severity):
+        self.told.append((pod.name, severity, note))
+
+    def hold(self, mib):
+        self.mib_by_pid[GPU] = (self.mib_by_pid.get(GPU) or {}) | {OUTSIDER: mib}
+
+    def memory(self):
+        return {harmful: amount // MIB for (_, harmful), amount in self.watch.memory_gauge().items()}
+
+
+@pytest.fixture
+def scene(node):
+    return Scene(node)
+
+
+async def test_memory_that_a_share_lacks_is_reported_on_the_fifth_poll_until_it_is_freed(scene):
+    scene.use(scene.start("web", "16Gi"), 1000)
+    scene.hold(70000)
+
+    await scene.poll(4)
+    assert (scene.told, scene.memory()) == ([], {})
+    await scene.poll(3)
+    assert (scene.told, scene.memory()) == ([("web", "Warning", WARNING)], {"true": 70000})
+
+    scene.hold(0)
+    await scene.poll(2)
+    assert (scene.told[1:], scene.memory()) == ([("web", "Normal", Mentions(f"The memory of GPU {GPU} has suited"))], {})
+
+
+@pytest.mark.parametrize(
+    ("share", "ratio", "mib", "expected"),
+    [
+        ("79Gi", 100, 1024, {}),
+        ("79Gi", 100, 1025, {"true": 1025}),
+        ("16Gi", 100, 81559 - 16384, {"false": 65175}),
+        ("16Gi", 100, 81559 - 16383, {"true": 65176}),
+        ("16Gi", 50, 41000, {}),
+        ("16Gi", 50, 43000, {"false": 43000}),
+        ("128Gi", 200, 17000, {"true": 17000}),
+    ],
+)
+async def test_tolerance_and_held_back_memory_do_not_count(scene, share, ratio, mib, expected):
+    scene.configure(ratios=Ratios(memory_percent=ratio))
+    scene.start("web", share)
+    scene.hold(mib)
+
+    await scene.poll(5)
+
+    assert (scene.memory(), len(scene.told)) == (expected, int("true" in expected))
+
+
+async def test_overrun_and_managed_memory_of_a_share_are_not_foreign_but_an_earlier_leak_is(scene):
+    scene.unattributed_mib = 3000
+    await scene.poll(5)
+    scene.use(scene.start("greedy", "8Gi"), 40000)
+    scene.unattributed_mib = 30000
+
+    await scene.poll(5)
+
+    assert (scene.memory(), scene.told) == ({"false": 3000}, [])
+
+
+async def test_compute_mode_is_reported_without_a_pod_and_to_each_new_one(scene):
+    scene.mode = "EXCLUSIVE_PROCESS"
+    await scene.poll(5)
+    assert scene.watch.compute_mode_gauge() == {(GPU, "EXCLUSIVE_PROCESS"): 1}
+
+    scene.start("web", "8Gi")
+    await scene.poll()
+    scene.mode = ""
+    await scene.poll()
+
+    assert scene.told == [
+        ("web", "Warning", Mentions(f"GPU {GPU} is in the compute mode EXCLUSIVE_PROCESS.", "only one process")),
+        ("web", "Normal", Mentions("The compute mode of")),
+    ]
+    assert scene.watch.compute_mode_gauge() == {}
+
+
+@pytest.mark.parametrize("user", ["a claim of the whole GPU", "another stack"])
+async def test_gpu_that_cannot_get_a_share_is_no_longer_reported(scene, user):
+    scene.mode = "EXCLUSIVE_PROCESS"
+    scene.hold(70000)
+    await scene.poll(5)
+    assert scene.memory() == {"false": 70000}
+
+    if user == "another stack":
+        scene.schedulable = set()
+    else:
+        scene.prepare(Manifest(name="mps", shares=(whole("gpu", "gpu-5"),)))
+    await scene.poll()
+
+    assert (scene.memory(), scene.watch.compute_mode_gauge()) == ({}, {})
+
+
+async def test_failed_query_ends_nothing(scene):
+    scene.start("web", "16Gi")
+    scene.hold(70000)
+    await scene.poll(5)
+
+    scene.mib_by_pid[GPU] = None
+    await scene.poll()
+
+    assert (len(scene.told), scene.memory()) == (1, {"true": 70000})
+
+
+async def test_shipped_times_are_14_s_for_the_gpu_a_second_for_a_new_pod_and_180_s_for_a_repeat(scene, virtual_time, monkeypatch):
+    monkeypatch.setattr(foreign_watch, "time", SimpleNamespace(monotonic=asyncio.get_running_loop().time))
+    scene.hold(70000)
+    async with run.background_tasks({"watch": scene.watch.serve()}):
+        await asyncio.sleep(14.5)
+        assert scene.memory() == {"false": 70000}
+        scene.start("web", "16Gi")
+        await asyncio.sleep(1)
+        assert scene.told == [("web", "Warning", WARNING)]
+        scene.hold(70500)
+        await asyncio.sleep(181)
+
+    assert scene.told == [("web", "Warning", WARNING)] * 2
