@@ -132,9 +132,19 @@ def test_daily_job_is_idle_a_day_after_its_last_run():
 
 def test_time_without_a_busy_neighbor_or_without_a_process_counts_at_once():
     monitor = Monitor()
-    steps = [(0, 1), (100, 1), (0, 1), (100, 0)]
+    steps = [(0, 1), (100, 0), (0, 1)]
 
-    assert [monitor.poll(600, own=0, other=other, processes=count).idle_s for other, count in steps] == [600, 600, 1200, 1800]
+    assert [monitor.poll(600, own=0, other=other, processes=count).idle_s for other, count in steps] == [600, 1200, 1800]
+
+
+def test_service_whose_requests_coincide_with_its_neighbors_work_is_idle_only_after_a_day():
+    monitor = Monitor()
+    assert monitor.poll(330, own=0, other=0).idle_s == 330
+
+    usages = [monitor.poll(seconds, own=0, other=other) for _ in range(240) for seconds, other in ((30, 100), (330, 0))]
+
+    assert {(usage.idle_s, need_of(usage).is_idle) for usage in usages[:-3]} == {(0, False)}
+    assert (usages[-1].idle_s, need_of(usages[-1]).is_idle) == (DAY_S + 330, True)
 
 
 def test_restart_of_the_monitor_keeps_what_is_known_about_neighbors():

@@ -10,6 +10,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from grpclib.server import Server
 
 from vgpu_proto.registry import ContainerDeviceRequest, ContainerDeviceResponse, VDeviceRegistryBase
@@ -17,6 +18,7 @@ from vgpu_simulator.node.folders import Node
 
 CLIENT_MODE = 236
 CGROUP_MODE = 102
+_TIMER = "signal.signal(signal.SIGALRM, lambda *_: None); signal.setitimer(signal.ITIMER_REAL, 0.01, 0.01)"
 
 
 def write_limits(manager_dir: Path, *, mode: int) -> None:
@@ -137,3 +139,30 @@ def test_nvml_shows_the_limit_and_the_usage_of_registered_processes(manager_dir:
     finally:
         client.unlink()
         client.symlink_to(native / "device-client")
+
+
+@pytest.mark.parametrize(
+    ("before", "client", "error"),
+    [
+        ("signal.signal(signal.SIGCHLD, signal.SIG_IGN)", "true", "No child processes"),
+        (_TIMER, "while [ -d /proc/$PPID ]; do sleep 0.01; done", "Interrupted system call"),
+        ("signal.signal(signal.SIGCHLD, signal.SIG_IGN); signal.signal(signal.SIGCHLD, signal.SIG_DFL)", "true", ""),
+    ],
+)
+def test_signal_during_registration_is_fatal_as_in_upstreams_library(manager_dir, native, before, client, error) -> None:
+    write_limits(manager_dir, mode=CLIENT_MODE)
+    path = manager_dir / "registry/device-client"
+    path.unlink()
+    path.write_text(f"#!/bin/sh\nexec >/dev/null 2>&1\n{client}\n")
+    path.chmod(0o755)
+    program = f"import ctypes, signal; {before}; ctypes.CDLL('{manager_dir}/driver/libvgpu-control.so')"
+
+    try:
+        done = subprocess.run(
+            [sys.executable, "-c", program], env={"VGPU_CONTROL_REGISTER": "1"}, stderr=subprocess.PIPE, text=True, check=False
+        )
+    finally:
+        path.unlink()
+        path.symlink_to(native / "device-client")
+
+    assert (done.returncode, done.stderr) == ((1, f"vgpu-control: waitpid failed, error {error}\n") if error else (0, ""))

@@ -73,7 +73,7 @@ class DeviceUsage:
     When a limit grows, these two and `observed_s` restart at 0; the peaks and `idle_s` stay. `age_s` is the age of values that
     were read from a claim's status, and None for those of a monitor. Only such values have `gpu_memory_bytes`, the GPU's total.
 
-    NVML can miss a container while other processes use its GPU. `idle_s` then omits that time until the container has not been
+    NVML can miss a container while other processes use its GPU. `idle_s` is then 0 until the container has not been
     seen for at least `CONTENDED_IDLE_S`, and `compute_used_percent` is the mean of the last minute.
     """
 

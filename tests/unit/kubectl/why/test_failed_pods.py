@@ -91,3 +91,19 @@ def test_annotation_that_its_scheduler_has_served_is_not_mentioned(tenant):
     tenant.add("Pod", "kai", metadata={"annotations": {"gpu-fraction": "0.25"}}, spec=spec, status=status)
 
     assert tenant.why("kai") == ["it is not pending: it is running on a"]
+
+
+@pytest.mark.parametrize(
+    ("log", "expected"),
+    [
+        ("Error 804: forward compatibility was attempted on non supported HW", ("needs a newer NVIDIA driver",)),
+        ("Error 803: system has unsupported display driver / cuda driver combination", ("loaded a libcuda", "LD_LIBRARY_PATH")),
+        ("waitpid failed, error No child processes", ("first CUDA call", "restore the default for SIGCHLD")),
+        ("waitpid failed, error Interrupted system call", ("first CUDA call", "before you install handlers and timers")),
+    ],
+)
+def test_error_of_the_first_cuda_call_has_its_remedy(tenant, log, expected):
+    failed(tenant, exitCode=1)
+    tenant.terminal.answers["/api/v1/namespaces/default/pods/job/log"] = {"status": 200, "text": log}
+
+    assert tenant.why("job") == [Mentions(*expected), FAILED]

@@ -141,6 +141,30 @@ def test_arena_of_onnx_runtime_counts_only_in_a_log_that_names_cuda(earlier, sou
     assert found == (source and OutOfMemory(source=source, denied_bytes=64))
 
 
+@pytest.mark.parametrize(
+    "log",
+    [
+        "INFO loader: if a CUDA out-of-memory error occurs, lower the batch size\nFileNotFoundError: weights.bin",
+        "A CUDA out-of-memory error means that the batch is too large\nFileNotFoundError: weights.bin",
+        "DEBUG the handler for CUDA out of memory errors is installed\nready",
+        "To avoid RuntimeError: CUDA error: out of memory, lower the batch size\nready",
+    ],
+)
+def test_hint_is_not_an_error(log):
+    assert find_out_of_memory(log) is None
+
+
+@pytest.mark.parametrize(
+    "log",
+    [
+        "INFO worker: RuntimeError: CUDA error: out of memory; if this recurs, lower the batch size\nChildFailedError: rank 0",
+        "FileNotFoundError: cache.bin\nCUDA failure 2: out of memory",
+    ],
+)
+def test_error_counts_although_it_is_relayed_or_follows_another(log):
+    assert find_out_of_memory(log) == OutOfMemory(source="CUDA")
+
+
 def test_last_error_counts():
     assert find_out_of_memory(f"{PYTORCH}\n{JAX}Out of memory while trying to allocate 7 bytes.") == OutOfMemory(
         source="JAX", denied_bytes=7

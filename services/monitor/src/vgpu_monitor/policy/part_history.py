@@ -101,11 +101,14 @@ def _smoothed(part: DeviceUsage, history: PartHistory) -> DeviceUsage:
 
 
 def _conclusive_idle_s(history: PartHistory) -> int | None:
-    """Returns the idle time. Its contended part counts only once NVML is unlikely to have missed a container that is in use."""
+    """Returns the idle time. If any of it was contended, it is 0 until NVML is unlikely to have missed a container in use.
+
+    The uncontended part proves nothing then, because all of a service's requests can coincide with its neighbor's work.
+    """
     if history.idle_ms is None:
         return None
     is_conclusive = history.idle_ms >= _longest_likely_pause_s(history) * 1000
-    return (history.idle_ms if is_conclusive else history.idle_ms - history.contended_idle_ms) // 1000
+    return history.idle_ms // 1000 if is_conclusive or not history.contended_idle_ms else 0
 
 
 def _longest_likely_pause_s(history: PartHistory) -> float:

@@ -1,5 +1,5 @@
 /* Stands in for libvgpu-control.so: is preloaded into everything in a container, maps the limits file and registers the
- * process at its first CUDA call. memory.c and launches.c enforce the limits. Unlike the real library it has no known gaps,
+ * process at its first CUDA call. memory.c and launches.c enforce the limits. Unlike the real library its limits have no known gaps,
  * unless defects.c switches them on.
  *
  * With VGPU_CONTROL_SAY in the environment it tells on stderr, in one line, what it would enforce. With VGPU_CONTROL_REGISTER=1
@@ -84,7 +84,8 @@ static void say_failure(const char *what, const char *why, const char *consequen
     say(&line);
 }
 
-/* 0 when device-client succeeded. As in the real library its death by a signal counts as success. */
+/* 0 when device-client succeeded. As in the real library its death by a signal counts as success, and any error of waitpid
+ * is fatal: ECHILD while SIGCHLD is ignored, and EINTR after a handler without SA_RESTART. */
 static int run_client(const struct vgpu_config *config)
 {
     int status;
@@ -94,9 +95,10 @@ static int run_client(const struct vgpu_config *config)
               config->container_name, "--register-uuid", config->register_uuid, (char *)NULL);
         _exit(127);
     }
-    while (child > 0 && waitpid(child, &status, 0) < 0)
-        if (errno != EINTR)
-            return -1;
+    if (child > 0 && waitpid(child, &status, 0) < 0) {
+        fprintf(stderr, "vgpu-control: waitpid failed, error %s\n", strerror(errno));
+        _exit(1);
+    }
     return child < 0 ? -1 : WEXITSTATUS(status);
 }
 

@@ -1,4 +1,4 @@
-"""Explains a container whose image needs a newer NVIDIA driver than its node has. Nothing checks that before it starts."""
+"""Explains a container whose image does not suit its node's NVIDIA driver. Nothing checks that before it starts."""
 
 from __future__ import annotations
 
@@ -15,11 +15,14 @@ from vgpu_kubectl.model.services import pod_path
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed
 
-# Source: CUDA's errors 35 and 222, by their texts and names; PyTorch c10/cuda/CUDAFunctions.cpp.
+# Source: CUDA's errors 35, 222 and 804, by their texts and names; PyTorch c10/cuda/CUDAFunctions.cpp.
 _TOO_OLD = re.compile(
     r"CUDA driver version is insufficient|cudaErrorInsufficientDriver|NVIDIA driver on your system is too old"
     r"|PTX was compiled with an unsupported toolchain|CUDA_ERROR_UNSUPPORTED_PTX_VERSION|cudaErrorUnsupportedPtxVersion"
+    r"|forward compatibility was attempted on non supported HW|COMPAT_NOT_SUPPORTED_ON_DEVICE|cudaErrorCompatNotSupportedOnDevice"
 )
+# CUDA's error 803.
+_OTHER_LIBCUDA = re.compile(r"unsupported display driver / cuda driver combination|SYSTEM_DRIVER_MISMATCH|SystemDriverMismatch")
 _LINES = 100
 _LOG_TIMEOUT_S = 3.0
 
@@ -27,15 +30,22 @@ _LOG_TIMEOUT_S = 3.0
 def explain_old_driver(api: Api, pod: Document) -> Iterator[str]:
     """Yields a message for each failed container with a claim whose log has such an error."""
     for container in fields.containers(pod):
-        if fields.claim_references(pod, container) and _TOO_OLD.search(_read_failed_log(api, pod, container["name"])):
-            node = pod["spec"]["nodeName"]
+        name, node = container["name"], pod["spec"].get("nodeName", "")
+        log = read_failed_log(api, pod, name) if fields.claim_references(pod, container) else ""
+        if _TOO_OLD.search(log):
             yield (
-                f"container {container['name']} needs a newer NVIDIA driver than {node} has{_versions(api, node)}; use an image "
+                f"container {name} needs a newer NVIDIA driver than {node} has{_versions(api, node)}; use an image "
                 "with an older CUDA, or ask an administrator to upgrade the driver"
+            )
+        elif _OTHER_LIBCUDA.search(log):
+            yield (
+                f"container {name} loaded a libcuda that does not match the NVIDIA driver of {node}{_versions(api, node)}; "
+                "remove the image's `compat` directory from LD_LIBRARY_PATH, and keep /usr/local/nvidia/lib64 in it: "
+                "docs/operate/driver.md#with-and-without-the-nvidia-container-toolkit"
             )
 
 
-def _read_failed_log(api: Api, pod: Document, container: str) -> str:
+def read_failed_log(api: Api, pod: Document, container: str) -> str:
     """Returns the end of the log of the container's last run if that failed and no other has begun, or else ""."""
     status = container_status(pod, container)
     is_waiting = "waiting" in fields.mapping(status, "state")

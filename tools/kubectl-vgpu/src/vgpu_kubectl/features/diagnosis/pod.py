@@ -19,6 +19,7 @@ from vgpu_kubectl.features.diagnosis.node import NodeFaults
 from vgpu_kubectl.features.diagnosis.obstacles import explain_limits, explain_missing_devices
 from vgpu_kubectl.features.diagnosis.old_driver import explain_old_driver
 from vgpu_kubectl.features.diagnosis.out_of_memory import containers_with_claims, explain_out_of_memory
+from vgpu_kubectl.features.diagnosis.registration import explain_signals
 from vgpu_kubectl.features.installation import driver
 from vgpu_kubectl.features.why import preemption
 from vgpu_kubectl.features.why.bound import failures, termination
@@ -89,7 +90,7 @@ def _terminated(pod: Document, api: Api) -> list[str]:
 
 
 def _causes_in_logs(pod: Document, api: Api) -> list[str]:
-    if causes := list(explain_out_of_memory(api, pod)) or list(explain_old_driver(api, pod)):
+    if causes := list(explain_out_of_memory(api, pod)) or list(explain_old_driver(api, pod)) or list(explain_signals(api, pod)):
         return causes
     return [cause for container in containers_with_claims(api, pod) for cause in explain_foreign_state(container)]
 

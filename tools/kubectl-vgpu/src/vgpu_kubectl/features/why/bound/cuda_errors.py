@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import math
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -56,6 +57,10 @@ _HOST = re.compile(r"(?<!local)host(?!name)|cpu|pinned|(?:shared|system) memory|
 _LACK_ON_GPU = re.compile(r"cuda out of memory|(?:out of|insufficient|not enough) (?:free )?(?:gpu|device|vram)|cudamalloc\b")
 _WARNING = re.compile(r"warn|\[w\]")
 _FATAL = re.compile(r"fatal|abort|panic|exiting|terminating|what\(\)|\werror: ")
+# A hint has the words of an error too. It is conditional, has a low log level, or precedes the error that ended the program.
+_CONDITION = re.compile(r"\b(?:if|in case of|to (?:avoid|prevent))\b")
+_LOW_LEVEL = re.compile(r"\b(?:info|debug|hint|tip|note)\b")
+_RAISED = re.compile(r"(?:error|exception): ")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,10 +98,21 @@ def find_out_of_memory(log: str) -> OutOfMemory | None:
     """Returns the last error that has an amount, or else the last without one. Frameworks wrap the former in the latter."""
     lines = log.splitlines()[::-1]
     named = [source for source, pattern in _WITHOUT_AMOUNT.items() if any(map(pattern.search, lines))]
-    named += ["CUDA"] if any(_is_any_librarys_error(line.lower()) for line in lines) else []
+    named += ["CUDA"] if _has_any_librarys_error(line.lower() for line in lines) else []
     if (sizes := _ONNX_ARENA.findall(log)) and "cuda" in log.lower():  # its arena for host memory has the same message
         return OutOfMemory(source="ONNX Runtime", denied_bytes=int(sizes[-1]))
     return next(filter(None, map(_with_amount, lines)), None) or next((OutOfMemory(source=source) for source in named), None)
+
+
+def _has_any_librarys_error(newest_first: Iterable[str]) -> bool:
+    """Returns whether a line reports a lack of GPU memory. Only a raised error counts before another one, which may wrap it."""
+    is_before_error = False
+    for line in newest_first:
+        is_raised = bool(_RAISED.search(line))
+        if _is_any_librarys_error(line) and (is_raised or not (is_before_error or _LOW_LEVEL.search(line))):
+            return True
+        is_before_error |= is_raised
+    return False
 
 
 def _is_any_librarys_error(line: str) -> bool:
@@ -104,7 +120,8 @@ def _is_any_librarys_error(line: str) -> bool:
         return False
     is_of_host = _HOST.search(line) and not _LACK_ON_GPU.search(line)
     is_harmless = _WARNING.search(line) and not _FATAL.search(line)
-    return not (is_of_host or is_harmless)
+    is_conditional = _CONDITION.search(_OF_ANY_LIBRARY[1].split(line)[0])
+    return not (is_of_host or is_harmless or is_conditional)
 
 
 def _with_amount(line: str) -> OutOfMemory | None:
