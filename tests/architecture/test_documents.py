@@ -277,6 +277,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
     foreign |= {
         "docs/dev/code-map.md": {"--hardware", "--reuse-values"},
         "docs/dev/benchmarks.md": {"--patient"},
+        "docs/operate/foreign-state.md": {"--compute-mode"},  # of nvidia-smi
         "docs/dev/test-environments.md": {"--shell"},
         "docs/dev/testing.md": {"--list", "--resume", "--set-up"},  # of .ci/run
         "docs/operate/usage-reports.md": {"--metric-labels-allowlist"},  # of kube-state-metrics

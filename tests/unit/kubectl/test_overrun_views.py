@@ -8,7 +8,7 @@ from prometheus_client import CollectorRegistry, Gauge, generate_latest
 
 from vgpu_kubectl.commands.doctor import doctor
 from vgpu_kubectl.model.use import excess_bytes, gpus_of
-from vgpu_state.objects import overruns
+from vgpu_state.objects import foreign_state, overruns
 from vgpu_state.usage import encode_usage
 from vgpu_testkit.kubectl.documents import dra_metrics, our_pod
 from vgpu_testkit.kubectl.in_process import json_output
@@ -86,6 +86,19 @@ def test_recommend_neither_grows_nor_shrinks_a_victim(terminal):
     warn_of_neighbor(terminal)
 
     assert shares.advice() == {}
+
+
+def test_recommend_does_not_grow_a_victim_of_foreign_memory(terminal):
+    shares = Shares(terminal)
+    shares.add(gib=8, log="RuntimeError: CUDA error: out of memory")
+    warn_of_neighbor(terminal)
+    message = foreign_state.warning_message(foreign_state.ForeignState(gpu_uuid="GPU-0003", memory_bytes=12 * GIB))
+    terminal.objects["events"][0] |= {"reason": foreign_state.REASON, "message": message}
+    assert shares.advice() == {}
+
+    terminal.objects["events"] = []
+
+    assert shares.advice()["notebook"][1] == 15
 
 
 def test_unthrottled_share_does_not_count_as_the_whole_compute():

@@ -151,12 +151,12 @@ async def test_shipped_times_are_14_s_for_the_gpu_a_second_for_a_new_pod_and_180
     monkeypatch.setattr(foreign_watch, "time", SimpleNamespace(monotonic=asyncio.get_running_loop().time))
     scene.hold(70000)
     async with run.background_tasks({"watch": scene.watch.serve()}):
-        await asyncio.sleep(14.5)
+        await virtual_time.advance(14.5)
         assert scene.memory() == {"false": 70000}
         scene.start("web", "16Gi")
-        await asyncio.sleep(1)
+        await virtual_time.advance(1)
         assert scene.told == [("web", "Warning", WARNING)]
         scene.hold(70500)
-        await asyncio.sleep(181)
+        await virtual_time.advance(181)
 
     assert scene.told == [("web", "Warning", WARNING)] * 2

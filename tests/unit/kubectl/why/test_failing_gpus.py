@@ -4,8 +4,11 @@ import pytest
 
 from vgpu_kubectl.commands.doctor import doctor
 from vgpu_state.objects.driver_faults import DriverFault
-from vgpu_testkit.kubectl.documents import our_pod, share_device, slice_of
+from vgpu_testkit.dra.values import h100
+from vgpu_testkit.kubectl.documents import CLASSES, our_pod, share_device, slice_of
 from vgpu_testkit.kubectl.in_process import json_output
+from vgpu_testkit.kubectl.scheduling import published
+from vgpu_testkit.kubectl.tenant import NO_ROOM
 from vgpu_testkit.messages import Mentions
 
 XID = "XID 119 was reported, which requires a reset of the GPU"
@@ -50,6 +53,28 @@ def test_running_pod_on_an_unhealthy_gpu_is_told_both(tenant):
     web(tenant, RUNNING | health(XID))
 
     assert tenant.why("web") == [Mentions(XID, "if its program fails or hangs"), RUNS]
+
+
+def test_workload_is_explained_by_its_replica_on_the_unhealthy_gpu(tenant):
+    web(tenant, RUNNING | health(XID))
+    tenant.running("newer", 8, tenant.objects["replicasets"][0])["metadata"]["creationTimestamp"] = "2026-01-01T00:00:00Z"
+
+    assert tenant.why("ReplicaSet/web")[0] == Mentions(XID)
+
+
+def test_pending_pod_is_told_of_the_driver_first(tenant):
+    tenant.terminal.hidden = []
+    tenant.pending("web", 8, NO_ROOM)
+    tenant.objects |= {
+        "nodes": [{"metadata": {"name": "node-a"}}],
+        "deviceclasses": list(CLASSES),
+        "resourceslices": published("node-a", h100(0)),
+    }
+    for resource_slice in tenant.objects["resourceslices"]:
+        for device in resource_slice["spec"].get("devices") or ():
+            device["taints"] = [{"key": "manager.nvidia.com/gpu-lost", "value": "driver-mismatch", "effect": "NoSchedule"}]
+
+    assert tenant.why("web")[0] == f"on node-a, {DriverFault.MISMATCH.message}"
 
 
 def test_failed_pod_has_the_health_first_and_needs_no_deletion(tenant):

@@ -11,6 +11,7 @@ from contextlib import aclosing
 from functools import partial
 from pathlib import Path
 
+from vgpu_daemon.api_outage import ApiOutage
 from vgpu_daemon.faults import Faults
 from vgpu_dra.claims.api import ApiClaims, ApiPods
 from vgpu_dra.events.api import ApiEvents
@@ -57,7 +58,7 @@ class ControlPlane:
     ) -> None:
         self._node = node
         self._pool = pool
-        self._api = api or KubeApi(partial(connect, user_agent=COMPONENT))
+        self._api = api or KubeApi(partial(connect, user_agent=COMPONENT), outage=ApiOutage(metrics.registry))
         self._labels = partial(watch_label, self._api, node)
         self._slices = ApiSlices(self._api, node)
         self._allocations = ApiAllocations(self._api, node)

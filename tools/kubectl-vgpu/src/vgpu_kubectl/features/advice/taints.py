@@ -16,9 +16,14 @@ _TAINT_ADVICE = {
     "minutes of a device plugin's removal: docs/migrate/coexistence.md",
     "mig-blocked": "an instance that is not published occupies their memory slices; check gpu-setup's log and "
     "`nvidia-smi mig -lgi`: docs/operate/mig.md",
+    "gpu-lost": "`nvidia-smi` and `dmesg` on the node show the cause; load the driver if it is unloaded, and otherwise reset the "
+    "GPU or reboot, which stops the pods there: docs/operate/gpu-health.md",
     taint_rules.KIND: "delete the rule when the maintenance is finished: docs/operate/gpu-health.md#drain-a-gpu",
 }
-_UNHEALTHY_ADVICE = "reset or replace the GPU, which stops the pods on it: docs/operate/gpu-health.md"
+_UNHEALTHY_ADVICE = (
+    "if the taint stays, the node's Event VgpuGpuUnhealthy says whether the GPU needs a reset, a reboot or a repair; each stops "
+    "the pods on it: docs/operate/gpu-health.md"
+)
 
 
 def advice_for(taint: str) -> str:

@@ -12,6 +12,7 @@ from vgpu_kube.documents import Document
 from vgpu_kubectl.model.amounts import quantity
 from vgpu_kubectl.model.events import is_written_before
 from vgpu_kubectl.model.objects.conditions import find_condition, is_true
+from vgpu_kubectl.model.objects.containers import explain_health
 
 _REVISION = "deployment.kubernetes.io/revision"
 _QUEUE = "kueue.x-k8s.io/queue-name"
@@ -28,14 +29,17 @@ def newest(creators: Sequence[Document]) -> Document:
 
 
 def most_troubled(pods: Sequence[Document]) -> Document:
-    """Returns the newest pod in the first of these states: without a node, not ready, terminating, running, finished."""
+    """Returns the newest pod in the first of these states: without a node, troubled, terminating, running, finished.
+
+    A troubled pod is not ready, or has an unhealthy GPU.
+    """
 
     def rank(pod: Document) -> int:
         if "deletionTimestamp" in pod["metadata"]:
             return 2
         if fields.has_terminated(pod):
             return 0
-        return 4 if not pod["spec"].get("nodeName") else 1 if is_true(pod, "Ready") else 3
+        return 4 if not pod["spec"].get("nodeName") else 1 if is_true(pod, "Ready") and not explain_health(pod) else 3
 
     return max(pods, key=lambda pod: (rank(pod), _created(pod)))
 
