@@ -13,9 +13,8 @@ import yaml
 from vgpu_kube.requests.denials import OverBudget, decode_causes
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
-from vgpu_simulator.cluster.vgpu.rollout import kubectl
+from vgpu_simulator.cluster.vgpu.rollout import KubectlFailed, kubectl
 from vgpu_simulator.polling import wait_until
-from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, claim_spec, pod, request
@@ -65,7 +64,7 @@ def _create_all(cluster: Cluster, names: list[str]) -> list[str]:
 
     def create(name: str) -> str:
         try:
-            create_retrying(cluster.api, _CLAIMS, _claim(name, "10Gi"))
+            cluster.api.create(_CLAIMS, _claim(name, "10Gi"))
         except ApiError as error:
             if "is limited to 100 GiB of GPU memory" in str(error):
                 return ""
@@ -337,3 +336,43 @@ def test_a_malformed_budget_is_rejected(cluster: Cluster, label: str, value: str
 
     assert str(rejection.value).endswith(f"the label {label} {words}")
     cluster.api.patch(path, {"metadata": {"labels": {label: "0", "other": "label"}}})
+
+
+@pytest.mark.parametrize(
+    ("command", "key", "words"),
+    [
+        ("label", f"{_MEMORY}s", "the label {} sets no GPU budget; use "),
+        ("label", "manager.nvidia.com/gpu-cores-bugdet", "the label {} sets no GPU budget; use "),
+        ("label", "nvidia.com/gpu-memory-budget", "the label {} sets no GPU budget; use "),
+        ("label", "gpu-memory-budget", "the label {} sets no GPU budget; use "),
+        ("annotate", _MEMORY, "the annotation {} sets no GPU budget; use the label "),
+    ],
+)
+def test_key_that_resembles_a_budget_gets_one_warning(cluster: Cluster, command: str, key: str, words: str) -> None:
+    change = partial(kubectl, cluster, command, "namespace", "default", "--warnings-as-errors")
+
+    try:
+        with pytest.raises(KubectlFailed) as warning:
+            change(f"{key}=200Gi")
+        change("example.com/budget=1", "manager.nvidia.com/gpu-policy=none")
+    finally:
+        change(f"{key}-", "example.com/budget-", "manager.nvidia.com/gpu-policy-")
+
+    assert f"{words.format(key)}{_MEMORY} or {_CORES}" in str(warning.value)
+
+
+def test_new_namespace_gets_a_warning_only_for_a_misspelt_budget(cluster: Cluster, tmp_path: Path) -> None:
+    def create(metadata: Object) -> str:
+        file = tmp_path / "namespace.yaml"
+        file.write_text(yaml.safe_dump({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "new", **metadata}}))
+        return kubectl(cluster, "create", "-f", str(file), "--dry-run=server", "--warnings-as-errors")
+
+    assert "created" in create({"labels": {_MEMORY: "200Gi", _CORES: "400"}})
+    with pytest.raises(KubectlFailed, match=r"the label manager.nvidia.com/memory-budget sets no GPU budget"):
+        create({"labels": {"manager.nvidia.com/memory-budget": "200Gi"}})
+
+
+def test_warning_has_no_type_errors(cluster: Cluster) -> None:
+    path = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies/vgpu-budget-warning"
+
+    assert cluster.api.wait_for(path, lambda policy: "typeChecking" in policy.get("status", {}))["status"]["typeChecking"] == {}
