@@ -1,4 +1,4 @@
-"""Creates objects as a controller does: it retries after the transient errors of ResourceQuotas and GPU budgets."""
+"""Creates objects as a controller does: it retries after the transient errors of ResourceQuotas."""
 
 from __future__ import annotations
 
@@ -8,10 +8,7 @@ from vgpu_simulator.cluster.api import Api, ApiError, Object
 from vgpu_simulator.polling import wait_until
 
 # The API server reads quotas from a cache, which can lack their first status or the webhook's latest update.
-# Without enough CPU time, a review misses its deadline. The webhook then asks for a retry, whatever cause it names.
-_TRANSIENT = re.compile(
-    "status unknown for quota|Operation cannot be fulfilled on resourcequotas|the vGPU webhook timed out after .*; retry"
-)
+_TRANSIENT = re.compile("status unknown for quota|Operation cannot be fulfilled on resourcequotas")
 
 
 def create_retrying(api: Api, path: str, document: Object) -> Object:

@@ -1,4 +1,4 @@
-"""Runs the webhook with long deadlines, so that a busy machine gives the same responses as an idle one: `python -P FILE`."""
+"""Runs the webhook with long deadlines, so that a busy machine gives the node hints of an idle one: `python -P FILE`."""
 
 from functools import partial
 
@@ -8,5 +8,5 @@ from vgpu_webhook.serving import server
 
 if __name__ == "__main__":
     early._ANSWER_S, forwarding._TIMEOUT_S = 20.0, 24.0  # An entry's `timeoutSeconds` is at most 30.
-    server.Limits = partial(server.Limits, body_s=28.0, judge_s=28.0)
+    server.Limits = partial(server.Limits, body_s=28.0, judge_s=28.0)  # A forwarded review has no timeout of its own.
     app.main()

@@ -57,15 +57,11 @@ def webhook(cluster: Cluster, *arguments: str) -> Iterator[subprocess.Popen[byte
 
 @contextmanager
 def two_webhooks(cluster: Cluster, *arguments: str) -> Iterator[None]:
-    """The same with two of them, of which the API server asks one about each object.
-
-    They have long deadlines, so that the machine's load decides no result: a review that times out can leave its reservation in a
-    budget for 90 s.
-    """
+    """The same with two of them, of which the API server asks one about each object."""
     with (
-        _running(cluster, 0, arguments, _PATIENT),
-        _running(cluster, 1, arguments, _PATIENT),
-        _asked(cluster, _TURNS, _with_long_timeouts(_configurations(_MANIFESTS))),
+        _running(cluster, 0, arguments),
+        _running(cluster, 1, arguments),
+        _asked(cluster, _TURNS, _configurations(_MANIFESTS)),
     ):
         yield
 
