@@ -232,6 +232,15 @@ def test_the_requirements_have_the_drivers_and_ports_that_the_messages_advise() 
     assert " or".join(drivers[0].rsplit(",", 1)) in " ".join(DOCUMENTS["README.md"].split())
 
 
+def test_a_task_page_spells_a_component_as_kustomize_does_only_where_it_is_about_kustomize() -> None:
+    folders = ("docs/use/", "docs/operate/", "docs/migrate/")
+    pages = {page for page in DOCUMENTS if page.startswith(folders)} - {_OLDEST_UPGRADE, "docs/operate/site-settings.md"}
+    sections = [(page, section) for page in pages for section in re.split(r"(?m)^#+ ", _prose(page)) if "`components/" in section]
+
+    assert len(sections) > 3
+    assert [page for page, section in sections if "kustomize" not in section] == [], "write: the component `NAME`"
+
+
 def test_readme_links_the_index_which_lists_every_page_for_users() -> None:
     for_users = {page for page in DOCUMENTS if page.startswith("docs/") and not page.startswith("docs/dev/")}
     listed = _links("docs/README.md") | (_links("docs/operate/upgrade.md") & {_OLDEST_UPGRADE})
