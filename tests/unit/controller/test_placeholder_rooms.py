@@ -20,7 +20,8 @@ def world():
 
 
 def _fillers(world, after_s=5):
-    return [placeholder for placeholder in world.plan(after_s).placeholders.values() if placeholder.get("is_filler")]
+    plan = world.plan(after_s)
+    return [placeholder for name, placeholder in plan.placeholders.items() if name in plan.fillers]
 
 
 def test_pool_that_gains_a_node_every_30_seconds_keeps_a_placeholder_for_each_other_share(world):

@@ -70,8 +70,9 @@ class World:
 
     def choices(self, after_s=5):
         """Returns the pool and the type that Karpenter would launch for each placeholder with GPUs: the first that matches."""
-        with_gpus = (entry for entry in self.plan(after_s).placeholders.values() if "limits" in entry["resources"])
-        offers = (self.offer(entry, self.pools.values()) for entry in with_gpus if not entry.get("is_filler"))
+        plan = self.plan(after_s)
+        launching = (entry for name, entry in plan.placeholders.items() if name not in plan.fillers)
+        offers = (self.offer(entry, self.pools.values()) for entry in launching if "limits" in entry["resources"])
         return [choice for offer in offers if (choice := next(offer, None))]
 
     def offer(self, placeholder, pools):

@@ -233,7 +233,7 @@ class _Placeholders:
         existing = dict(self._existing)
         for name, placeholder in plan.placeholders.items():
             if name not in existing:
-                yield partial(self._create, name, placeholder)
+                yield partial(self._create, name, placeholder, is_filler=name in plan.fillers)
             elif not existing[name]:
                 yield partial(self._mark, name)
 
@@ -241,12 +241,12 @@ class _Placeholders:
         with suppress(ApiNotFound):
             await self._api.request("DELETE", f"{self._path}/{name}")
 
-    async def _create(self, name: str, placeholder: Document) -> None:
+    async def _create(self, name: str, placeholder: Document, *, is_filler: bool) -> None:
         owner = {"apiVersion": "v1", "kind": "Pod", **{key: self._owner["metadata"][key] for key in ("name", "uid")}}
         # It is never pulled. A policy for registries admits the controller's own.
         container = {"name": "never-runs", "image": self._owner["spec"]["containers"][0]["image"]}
         spec = {"schedulerName": PLACEHOLDER, "automountServiceAccountToken": False, **placeholder["spec"]}
-        if self._karpenter[0] and not placeholder.get("is_filler"):
+        if self._karpenter[0] and not is_filler:
             spec["tolerations"] = [*spec["tolerations"], _OF_STARTING_NODES]
         pod = {
             "metadata": {"name": name, "labels": _LABELS | placeholder["labels"], "ownerReferences": [owner]},

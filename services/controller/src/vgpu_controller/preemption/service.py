@@ -119,7 +119,10 @@ class _ActiveJob:
         self._held.labels("stale").set(len(held) - active)
 
     def _pause_s(self, round_cpu_s: float) -> float:
-        """Returns the pause after a round. Behind a long queue of pods without a chance, rounds take a tenth of the time."""
+        """Returns the pause after a round: ten times its CPU time, so that a long queue of pods cannot occupy a core.
+
+        During a hold, it equals the CPU time, so that the hand-over is not delayed.
+        """
         is_holding = self._inventory.holds or self._rules.by_node
         return max(_ROUND_S, min(round_cpu_s * (1 if is_holding else 10), _RETRY_S))
 

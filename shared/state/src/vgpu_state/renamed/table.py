@@ -1,6 +1,15 @@
 """The table of released names that have been renamed or moved to another module. `importer` keeps them working."""
 
+
+def _moved(module: str, names: str) -> str:
+    """Returns the entry for names that are now in `module`."""
+    return " ".join(f"{name}={module}:{name}" for name in names.split())
+
+
 RENAMES: dict[str, str] = {
+    "vgpu_controller.preemption.policy.constraints": _moved(
+        "vgpu_controller.preemption.policy.deprecated", "allowed_nodes attracts confirmed_nodes count_rejected"
+    ),
     "vgpu_daemon.grpc.isolated": "run_apart=run_isolated",
     "vgpu_daemon.grpc.acceptor": "Acceptor.look_again=resume Door=Acceptor",
     "vgpu_daemon.grpc.limits.traffic": "Budget=TrafficLimit Spending=TrafficCounter",

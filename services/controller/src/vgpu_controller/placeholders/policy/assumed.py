@@ -40,7 +40,7 @@ def assume_claims(needs: tuple[Need, ...]) -> PodClaims:
 
 
 def count_most_gpus(needs: tuple[Need, ...]) -> int:
-    """Returns how many GPUs the needs take if each device is on another one."""
+    """Returns the most GPUs that the needs can take: one for each requested device, so two for two shares."""
     return sum(max(option.asked.count or 1 for option in need.options) for need in needs)
 
 

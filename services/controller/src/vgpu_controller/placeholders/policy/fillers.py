@@ -46,7 +46,6 @@ def plan_filler(
     gpus = {GPU: str(gpu_count)}
     tolerations = [{"key": taint["key"], "operator": "Exists"} for taint in pool.taints if taint["key"] != STARTUP_TAINT]
     return {
-        "is_filler": True,
         "labels": {},
         "spec": {"nodeSelector": {name: labels[name] for name in (POOL_LABEL, TYPE_LABEL)}, "tolerations": tolerations},
         # Karpenter places the pods with the most CPU first.

@@ -63,15 +63,17 @@ class NewNodes:
         """Takes note of what is allocated on the new nodes. Bound pods are not watched, so it remembers them from their wait."""
         users = {(pod.namespace, name): pod for pod in waiting for name in pod.claims}
         known = self._users | users
+        self._users = users
+        if not self.histories:
+            return
         uses, pods = defaultdict[str, list[DeviceUse]](list), defaultdict[str, dict[str, PendingPod]](dict)
-        for claim in claims if self.histories else ():
+        for claim in claims:
             key = claim["metadata"]["namespace"], claim["metadata"]["name"]
             for use in read_allocations(claim):
                 if use.device.driver == driver.NAME and use.device.pool in self.histories:
                     uses[use.device.pool].append(use)
                     if key in known:
-                        pods[use.device.pool][known[key].uid] = users[key] = known[key]
-        self._users = users
+                        pods[use.device.pool][known[key].uid] = self._users[key] = known[key]
         for name, history in self.histories.items():
             history.uses, history.pods = uses[name], set(pods[name].values())
             history.is_used |= bool(history.uses)
@@ -95,7 +97,10 @@ class Room:
         return bool(self._uses)
 
     def take(self, demand: Demand) -> bool:
-        """Gives the pod its part of the node, and returns whether it may fit. Any pod may until the node publishes its GPUs."""
+        """Subtracts the pod's requests from what is free if they fit, and returns whether they may fit.
+
+        If that cannot be known, as before the node has published its GPUs, it subtracts nothing and returns True.
+        """
         pod, claims = demand.pod, demand.claims
         if self._devices is None or claims is None:
             return True

@@ -33,9 +33,13 @@ class TypeName(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class NodeType:
-    """What a new node of a type publishes. `gpus` is a text of `describe_idle`.
+    """The GPUs that a new node of an instance type will publish, such as one H100 for p5.4xlarge.
 
-    It is from the type's newest node, which was `created` then. The type has had these GPUs since `learned`, and until `seen`.
+    Attributes:
+        gpus: The devices of the type's newest node, as `describe_idle` returns them.
+        created: When that node was created.
+        learned: When the type was first seen with these GPUs.
+        seen: When it was last seen with them.
     """
 
     gpus: str

@@ -64,10 +64,11 @@ def count_gpus(needs: tuple[Need, ...], gpu: Amount) -> int:
 
 
 def plan_placeholders(hosts: Iterable[Host], placement: Document) -> Iterator[Document]:
-    """Yields each host's placeholder with the GPUs, followed by one for each further pod that requests CPU or memory.
+    """Yields the placeholders for the pods of each host.
 
-    One placeholder with the sum could be larger than any instance type, and would then get no node at all. So the smallest pod's
-    has the GPUs. The others require a node with such a placeholder, or the autoscaler would count them on a node without room.
+    The first requests the host's GPUs, and the CPU and memory of its smallest pod. Each further pod that requests CPU or memory
+    gets one of its own, because the sum could be larger than any instance type. Those have an affinity to a placeholder with
+    GPUs, or the autoscaler would count them on a node without room.
     """
     group = {_GROUP_LABEL: _digest(placement)}
     term = {"labelSelector": {"matchLabels": group}, "topologyKey": "kubernetes.io/hostname"}

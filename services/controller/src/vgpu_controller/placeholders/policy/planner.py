@@ -68,10 +68,11 @@ class Cluster:
 
 @dataclass(slots=True, kw_only=True)
 class Plan:
-    """The placeholders by name, and why pods get no node."""
+    """The placeholders by name, and why pods get no node. `fillers` names the placeholders that are fillers."""
 
     placeholders: dict[str, Document] = field(default_factory=dict)
     denials: dict[PendingPod, str] = field(default_factory=dict)
+    fillers: frozenset[str] = frozenset()
 
 
 @dataclass(slots=True, kw_only=True)
@@ -93,9 +94,10 @@ def keep_node(node: Document) -> Document:
 
 
 class Planner:
-    """Plans from the cluster's state, `attempts` and `types`. The caller stores the last two.
+    """Decides which placeholders should exist, so that an autoscaler adds nodes for the waiting pods.
 
-    `gpu_bytes` is the memory of the largest new GPU, or 0.
+    It remembers the nodes that were added in vain in `attempts`, and the GPUs of instance types in `types`. The caller stores
+    both. `gpu_bytes` is the memory of the largest new GPU, or 0.
     """
 
     def __init__(
@@ -129,9 +131,10 @@ class Planner:
             if placement := placements[demand.pod.placement]:
                 self._plan_pod(plan, demand, groups[placement], cluster.now)
         placeholders = [placeholder for group in groups.values() for placeholder in self._plan_group(group, cluster)]
+        fillers = packing.name_placeholders(self._plan_fillers(rooms.values(), placeholders, cluster))
+        plan.fillers = frozenset(fillers)
         # The fillers come first, so that they are created first.
-        fillers = self._plan_fillers(rooms.values(), placeholders, cluster)
-        plan.placeholders = packing.name_placeholders([*fillers, *placeholders])
+        plan.placeholders = fillers | packing.name_placeholders(placeholders)
         return plan
 
     def _note_nodes(self, cluster: Cluster, claims: Iterable[Document]) -> None:
@@ -158,8 +161,10 @@ class Planner:
             is_preempting = pod.hold in held or pod.uid in cluster.preempting
             if pod.is_unschedulable and not is_preempting and (cluster.has_karpenter or pod.priority >= _EXPENDABLE_BELOW):
                 pods[pod.namespace].append(pod)
+        if not pods:
+            return
         by_namespace: defaultdict[str, dict[str, Document]] = defaultdict(dict)
-        for claim in claims if pods else ():
+        for claim in claims:
             by_namespace[claim["metadata"]["namespace"]][claim["metadata"]["name"]] = claim
         catalog = Catalog(cluster.find_class, self._hardware, Amount(memory_bytes=self._gpu_bytes, cores_percent=100))
         for namespace, waiting in pods.items():

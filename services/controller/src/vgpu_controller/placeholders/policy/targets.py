@@ -38,7 +38,10 @@ class Target:
     proven: frozenset[TypeName] | None = None
 
     def plan_placeholders(self, hosts: Sequence[packing.Host], placement: Document) -> Iterator[Document]:
-        """Yields the hosts' placeholders. Of several GPU models, only the smallest host may get an unknown one."""
+        """Yields the hosts' placeholders, restricted to the nodes of this target.
+
+        If several GPU models remain, the smallest host tries an unknown one, and the others get only proven types.
+        """
         if self.proven is None:
             yield from packing.plan_placeholders(hosts, self._allow_unknown(placement))
             return

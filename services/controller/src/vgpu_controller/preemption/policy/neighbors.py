@@ -40,7 +40,9 @@ class Neighborhood:
 
     def everywhere(self, pods: Iterable[Pod] | None = None) -> Iterator[Pod]:
         """Yields the planned pods, and those of `pods` that have a node. By default, these are all pods."""
-        for other in self.inventory.pods.values() if pods is None else pods:
+        if pods is None:
+            pods = self.inventory.pods.values()
+        for other in pods:
             if other.node and other.uid != self.pod.uid and other.uid not in self._planned:
                 yield other
         yield from self._planned.values()
@@ -169,9 +171,8 @@ def _spreading(constraint: Document, document: Document, neighborhood: Neighborh
     domains = {node.name: fields.labels(node.document)[key] for node in _spread_nodes(constraint, document, neighborhood)}
     members: dict[str, set[str]] = {domain: set() for domain in domains.values()}
     bound = dict.fromkeys(members, 0)
-    for other in neighborhood.everywhere() if selector else ():  # an empty selector counts no pod
-        is_counted = other.namespace == pod.namespace and other.node in domains and other.deadline_s is None
-        if is_counted and selects_labels(selector, other.labels):
+    for other in _spread_pods(selector, neighborhood):
+        if other.node in domains:
             members[domains[other.node]].add(other.uid)
             bound[domains[other.node]] += not other.is_waiting
     fewest = min(bound.values()) if len(bound) >= constraint.get("minDomains", 1) else 0
@@ -182,6 +183,15 @@ def _spreading(constraint: Document, document: Document, neighborhood: Neighborh
         return domain is not None and len(members.get(domain, set()) - gone) <= most
 
     return allows
+
+
+def _spread_pods(selector: Document, neighborhood: Neighborhood) -> Iterator[Pod]:
+    """Yields the pods that a spread constraint counts. An empty selector counts none."""
+    if not selector:
+        return
+    for other in neighborhood.everywhere():
+        if other.namespace == neighborhood.pod.namespace and other.deadline_s is None and selects_labels(selector, other.labels):
+            yield other
 
 
 def _spread_selector(constraint: Document, pod: Pod) -> Document:

@@ -47,9 +47,9 @@ class _Progress:
     has_outlasted_taint: bool = False  # its victims need longer than a node may be tainted
     failures: int = 0
     failed_plans: list[Plan] = field(default_factory=list)
-    backoff_s: float = 0.0  # until when a failure keeps it from a new attempt
-    retry_s: float = 0.0  # when it is planned again, unless the scheduler's message changes before
-    delay_s: float = _FIRST_RETRY_S
+    backoff_until_s: float = 0.0  # until when a failure keeps it from a new attempt
+    retry_at_s: float = 0.0  # when it is planned again, unless the scheduler's message changes before
+    retry_interval_s: float = _FIRST_RETRY_S
     awaits_hold: bool = False
     message: str = ""
     reason: str = ""  # of its last Event
@@ -115,8 +115,8 @@ class Planner:
         if attempt := progress.attempt:
             self._drop(progress, attempt)
             self._back_off(progress, attempt)
-        progress.retry_s = self._clock() + progress.delay_s
-        progress.delay_s = min(2 * progress.delay_s, _LAST_RETRY_S)
+        progress.retry_at_s = self._clock() + progress.retry_interval_s
+        progress.retry_interval_s = min(2 * progress.retry_interval_s, _LAST_RETRY_S)
         progress.awaits_hold = decision.awaits_hold
         yield from self._explain(pod, decision.reason)
 
@@ -129,8 +129,7 @@ class Planner:
             if node := ruled.get(pod.uid) or next(tainted, ""):
                 attempt = self._add_attempt(pod, node)
                 rules = (rule for rule in self._rules.on(node) if rule.pod_uid == pod.uid and rule.device)
-                attempt.devices = frozenset(DeviceId(driver.NAME, node, rule.device) for rule in rules)
-                attempt.written_s = attempt.outage_s = self._clock()  # An outage of the API server also restarts the planner.
+                attempt.note_adopted(frozenset(DeviceId(driver.NAME, node, rule.device) for rule in rules), self._clock())
 
     def _forget(self) -> None:
         for uid in self._progress.keys() - self._inventory.waiting.keys():
@@ -156,7 +155,7 @@ class Planner:
             progress = self._progress.get(pod.uid) or self._progress.setdefault(pod.uid, _Progress())
             if progress.attempt:
                 due.append((-pod.priority, progress.attempt.joined_s, pod.created, pod.uid))
-            elif progress.backoff_s <= now_s and (progress.retry_s <= now_s or progress.message != pod.message):
+            elif progress.backoff_until_s <= now_s and (progress.retry_at_s <= now_s or progress.message != pod.message):
                 due.append((-pod.priority, math.inf, pod.created, pod.uid))
         return [entry[-1] for entry in sorted(due)]
 
@@ -172,7 +171,7 @@ class Planner:
         if is_rejected and (demand := demand_of(pod, self._inventory)):
             yield from self._begin(demand, round_)
             return
-        progress.retry_s = self._clock() + _FIRST_RETRY_S
+        progress.retry_at_s = self._clock() + _FIRST_RETRY_S
         if is_rejected:
             yield from self._held.plan_admission(pod)
 
@@ -269,17 +268,16 @@ class Planner:
 
     def _note_plan(self, attempt: Attempt, plan: Plan | None, round_: _Round) -> None:
         if not round_.is_current:
-            attempt.outage_s = self._clock()
+            attempt.note_outage(self._clock())
         if self._held.has_used_up_taint(attempt):
             self._progress[attempt.uid].has_outlasted_taint = True
         if plan is None:
             return
         round_.situation.plans.append(plan)
-        attempt.plan = plan
-        attempt.devices = round_.reserved[attempt.uid] = frozenset(plan.gpu_devices)
-        attempt.needs_node |= plan.needs_node or plan.lacks_resources
+        attempt.note_plan(plan)
+        round_.reserved[attempt.uid] = attempt.devices
         if not plan.has_gpus or self._held.is_held(attempt):
-            attempt.blocked_s = self._clock()
+            attempt.note_blocked(self._clock())
 
     def _room(self, pod: Pod, attempt: Attempt, plan: Plan | None) -> Room:
         if plan is None and self._inventory.has_allocation(pod):
@@ -301,9 +299,10 @@ class Planner:
         return attempt.is_settled(self._clock())
 
     def _requires_taint(self, plan: Plan) -> bool:
-        """Returns whether the victims would be deleted in vain without the node's taint. For their CPU, it is only a precaution.
+        """Returns whether the node must be tainted before the plan's victims are deleted.
 
-        A pod that lacks the resources of further pods is retried only if a taint has rejected it.
+        It must if there are no rules, or if a victim's replacement could get the GPU in spite of them. It also must if further
+        pods have to go, as for their CPU, because the scheduler then retries the pod only if a taint has rejected it.
         """
         if not self._rules.is_usable or plan.lacks_resources:
             return True
@@ -332,8 +331,10 @@ class Planner:
         """Returns whether only pods that may have the room have come to the node. Then the attempt does not count as failed."""
         newcomers = [pod for pod in self._gpu_pods_on(attempt.node) if pod.uid not in attempt.neighbors]
         # Two waiting pods of one priority could otherwise excuse each other for ever.
-        rightful = [pod for pod in newcomers if pod.priority >= attempt.priority + pod.is_waiting]
-        return bool(rightful) and all(pod.priority >= attempt.priority or pod.is_waiting for pod in newcomers)
+        has_rightful = any(
+            pod.priority > attempt.priority or (pod.priority == attempt.priority and not pod.is_waiting) for pod in newcomers
+        )
+        return has_rightful and all(pod.priority >= attempt.priority or pod.is_waiting for pod in newcomers)
 
     def _gpu_pods_on(self, name: str) -> list[Pod]:
         """Returns the pods that have GPUs or a hold on the node."""
@@ -350,7 +351,7 @@ class Planner:
         """Counts a failed attempt, and returns the seconds until the next."""
         delay_s: int = _FIRST_BACKOFF_S * 2**progress.failures
         progress.failures += 1
-        progress.backoff_s = self._clock() + delay_s
+        progress.backoff_until_s = self._clock() + delay_s
         if attempt.deleted:
             progress.failed_plans.append(attempt.deleted)
         return delay_s
@@ -358,7 +359,7 @@ class Planner:
     def _wake_pods_behind_holds(self) -> None:
         for progress in self._progress.values():
             if progress.awaits_hold:
-                progress.retry_s, progress.delay_s = 0.0, _FIRST_RETRY_S
+                progress.retry_at_s, progress.retry_interval_s = 0.0, _FIRST_RETRY_S
 
     def _explain(self, pod: Pod, reason: str) -> Iterator[Explain]:
         progress = self._progress[pod.uid]

@@ -45,16 +45,18 @@ class Cost(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """How a pod gets room on a node.
+    """How a pod gets room on a node, such as by deleting one pod there and waiting for another.
 
     Attributes:
         victims: The pods to delete. Each holds a GPU.
         awaited: The pods that are already leaving, and whose room it needs.
-        uses: What the pod takes. If it `has_gpus`, that can be allocated now.
-        cost: Also counts the pods that kube-scheduler will preempt.
-        lacks_resources: Once the GPUs are free, kube-scheduler must preempt pods without one, for their CPU or host port, say.
+        uses: The devices and amounts that the pod takes.
+        cost: The cost of the victims, and of the pods that kube-scheduler will preempt.
+        has_gpus: The uses can be allocated now.
+        lacks_resources: kube-scheduler must also preempt pods without a GPU, as for their CPU, once the GPUs are free.
         gpu_devices: All devices of the GPUs that it uses.
-        needs_node: Holding those devices would not keep the room. It needs more of its victims, or their claims escape a hold.
+        needs_node: Only a taint on the node keeps the room: the pod also needs its victims' CPU, say, or their claims escape a
+            hold of the devices.
         repeats: How many of the pod's failed attempts were on this node, plus how many had a victim of the same workloads.
     """
 

@@ -80,7 +80,9 @@ class Facts:
 
 @dataclass(slots=True, kw_only=True)
 class Attempt:
-    """A pod's hold on one node. `neighbors` are the UIDs of the pods that ran or had a hold there when it began.
+    """A pod's hold on one node. Only its methods change it.
+
+    `neighbors` are the UIDs of the pods that ran or had a hold there when it began.
 
     `plan` is the latest plan, and `deleted` the one whose victims were deleted. `has_rival`: a pod of lower priority tolerates
     the node's taint, so only the order of the scheduler's queue can decide the hand-over.
@@ -128,6 +130,37 @@ class Attempt:
             self._enter(self._state_with_room(facts, now_s), now_s)
         else:
             self._enter(self._state_without_room(facts.room, now_s), now_s)
+
+    def note_adopted(self, devices: frozenset[DeviceId], now_s: float) -> None:
+        """Records the devices that the last planner held. An outage of the API server may have caused the restart."""
+        self.devices = devices
+        self.written_s = self.outage_s = now_s
+
+    def note_plan(self, plan: Plan) -> None:
+        """Records the latest plan. Once a plan has needed the whole node, the attempt keeps needing it."""
+        self.plan = plan
+        self.devices = frozenset(plan.gpu_devices)
+        self.needs_node |= plan.needs_node or plan.lacks_resources
+
+    def note_written(self, now_s: float) -> None:
+        """Records that a write has changed its hold."""
+        self.written_s = now_s
+
+    def note_admitted(self, now_s: float) -> None:
+        """Records that the pod has the toleration for the node's taint. Only the first time counts."""
+        self.admitted_s = min(self.admitted_s, now_s)
+
+    def note_blocked(self, now_s: float) -> None:
+        """Records that the scheduler could not allocate its GPUs now."""
+        self.blocked_s = now_s
+
+    def note_outage(self, now_s: float) -> None:
+        """Records that the API server is unavailable."""
+        self.outage_s = now_s
+
+    def note_rival(self, *, has_rival: bool) -> None:
+        """Records whether a pod of lower priority could take the GPUs in the hand-over."""
+        self.has_rival = has_rival
 
     def note_deleted(self, now_s: float) -> None:
         """Records that the victims of the latest plan were deleted."""

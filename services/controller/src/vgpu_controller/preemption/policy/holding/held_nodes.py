@@ -132,7 +132,7 @@ class HeldNodes:
         """Yields what is missing of the attempt's hold. Unless it `may_taint` the node, it does so only for a hand-over."""
         yield from self._plan_taint(pod, attempt, may_taint=may_taint)
         if attempt.state is State.CLOSING and self.is_admitted(pod.uid, attempt.node) and self.is_held(attempt):
-            attempt.has_rival = self._has_rival(attempt)
+            attempt.note_rival(has_rival=self._has_rival(attempt))
         yield from self._plan_rules(pod, attempt)
 
     def plan_admission(self, pod: Pod) -> Iterator[Hold]:
@@ -172,7 +172,7 @@ class HeldNodes:
         missing = wanted - {rule.device for rule in self._rules.on(attempt.node) if rule.pod_uid == attempt.uid}
         if missing and self._rules.is_usable:
             yield HoldDevices(pod, attempt.node, tuple(sorted(missing)))
-            attempt.written_s = self._clock()
+            attempt.note_written(self._clock())  # the caller has applied the step
 
     def _plan_taint(self, pod: Pod, attempt: Attempt, *, may_taint: bool) -> Iterator[Hold]:
         """Yields the node's taint and the pod's toleration, if the attempt lacks them and may have them.
@@ -186,12 +186,12 @@ class HeldNodes:
         node = attempt.node
         admits_lower = any(other.priority < attempt.priority and self.is_admitted(other.uid, node) for other in self.on(node))
         if self.is_admitted(pod.uid, node) and not (admits_lower and attempt.state is State.CLOSING):
-            attempt.admitted_s = min(attempt.admitted_s, self._clock())
+            attempt.note_admitted(self._clock())
             if not is_deferred and attempt.is_handing_over and _is_deferred(pod):
                 yield Hold(pod, node)
         elif attempt.is_handing_over or (may_taint and self._may_admit(node, attempt.priority)):
             yield Hold(pod, node, is_deferred=is_deferred, replaces=admits_lower or self.is_expired(node))
-            attempt.written_s = self._clock()
+            attempt.note_written(self._clock())  # the caller has applied the step
 
     def _has_rival(self, attempt: Attempt) -> bool:
         """Returns whether a waiting pod of lower priority could take the attempt's GPUs in spite of the node's taint."""
