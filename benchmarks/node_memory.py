@@ -191,7 +191,8 @@ def main() -> None:
     if os.geteuid() != 0:
         sys.exit("run this as root: only root can read the services' page tables")
     first_mib = None
-    for name in (_TODAY,) if options.alone else (*options.commits, _TODAY):
+    names = (_TODAY,) if options.alone else (*options.commits, _TODAY)
+    for name in names:
         with tempfile.TemporaryDirectory(prefix="vm") as folder:
             scratch = Path(folder)
             source = _ROOT if name == _TODAY else scratch / "source"

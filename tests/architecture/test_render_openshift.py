@@ -153,5 +153,6 @@ def _pod_specs(node: object) -> Iterator[Object]:
     if isinstance(node, dict) and "containers" in node:
         yield node
     elif isinstance(node, dict | list):
-        for child in node.values() if isinstance(node, dict) else node:
+        children = node.values() if isinstance(node, dict) else node
+        for child in children:
             yield from _pod_specs(child)

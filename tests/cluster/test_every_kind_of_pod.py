@@ -242,7 +242,9 @@ def _recorded(namespace: Namespace) -> Iterator[Share]:
     """The shares by the `claims/` tree."""
     reader = ClaimsReader(Layout(PurePosixPath(namespace.vgpu.stack.node.manager_dir)))
     for record in map(reader.record, reader.claim_uids()):
-        for result in record.results if record else ():
+        if not record:
+            continue
+        for result in record.results:
             if isinstance(result, PreparedVgpu):
                 yield record.claim.name, result.device, result.consumed.memory_bytes, result.consumed.cores_percent
 

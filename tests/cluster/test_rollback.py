@@ -96,8 +96,9 @@ async def test_0_1_0_still_finds_the_gpu_of_a_memory_only_claim(bench: DraBench,
 async def _restart(bench: DraBench, version: Daemon, *, gates: str, is_emptied: bool = False) -> None:
     if bench.dra.process is not None:
         await asyncio.to_thread(bench.dra.stop)
-    for file in bench.node.cdi_dir.iterdir() if is_emptied else ():
-        file.unlink()
+    if is_emptied:
+        for file in bench.node.cdi_dir.iterdir():
+            file.unlink()
     bench.dra = version
     bench.dra.environment["VGPU_FEATURE_GATES"] = gates
     await bench.start()

@@ -67,7 +67,8 @@ def static_gpus(board: str, *, first_index: int) -> list[Gpu]:
     ):
         gpu = dynamic_gpu(index, board)
         starts = [placement.start for placement in gpu.mig_placements if placement.profile == profile]
-        for start in starts[-1:] if "+me" in profile else starts:
+        chosen = starts[-1:] if "+me" in profile else starts
+        for start in chosen:
             gpu = with_instance(gpu, profile, start)
         gpus.append(replace(gpu, mig_placements=(), blocked_slices=frozenset()))
     return gpus

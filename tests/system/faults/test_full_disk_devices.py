@@ -78,7 +78,8 @@ async def test_every_kind_of_claim_is_unprepared(node: Node, place: str, of: str
     assert node.devices() == ([INSTANCE, *STATIC], "Long", [3])
 
     with ExitStack() as full:
-        for disk in node.run_disks if place == "/run" else [node.state_disk]:
+        disks = node.run_disks if place == "/run" else [node.state_disk]
+        for disk in disks:
             full.enter_context(disk.full(of))
         errors = {claim.name: error for claim in CLAIMS if (error := await node.mig.unprepare(claim))}
 

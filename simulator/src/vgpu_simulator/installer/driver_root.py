@@ -110,8 +110,9 @@ def _ensure_device_nodes(root: Path, state: State) -> None:
         if not (dev / name).exists():
             mig.make_device_node(dev / name, numbers=(_MAJOR, minor))
     # Also for instances that do not exist yet: dra-plugin would look for their major number in the node's real /proc/devices.
-    for gpu in state["gpus"]:
-        for minor in mig.capability_minors(gpu["minor"]) if gpu.get("mig_mode") else ():
+    in_mig_mode = [gpu for gpu in state["gpus"] if gpu.get("mig_mode")]
+    for gpu in in_mig_mode:
+        for minor in mig.capability_minors(gpu["minor"]):
             if not (node := dev / f"nvidia-caps/nvidia-cap{minor}").exists():
                 mig.make_device_node(node)
 

@@ -181,8 +181,9 @@ class Site:
             "/api/v1/nodes", {"metadata": metadata, "status": {"capacity": {"pods": "50", "cpu": "16", **capacity}}}
         )
         self._created.append(f"/api/v1/nodes/{name}")
-        for document in published(name, *map(h100, range(gpus)), uid=node["metadata"]["uid"], rules=publishing) if gpus else ():
-            self.create(document)
+        if gpus:
+            for document in published(name, *map(h100, range(gpus)), uid=node["metadata"]["uid"], rules=publishing):
+                self.create(document)
         return name
 
     def create(self, document):

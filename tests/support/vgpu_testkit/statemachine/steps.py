@@ -74,8 +74,9 @@ class Steps:
         except ConnectionBroke:
             assert self._stage.may_fail(self._node.dra)
             self._stage.doubtful = claim
-            for added in () if running else self._stage.sizes.of_claim(claim):
-                added.may = (ExtensionState.ORPHANED,)
+            if not running:
+                for added in self._stage.sizes.of_claim(claim):
+                    added.may = (ExtensionState.ORPHANED,)
         except KubeletCallFailed as exc:
             self._tally["unprepare rejected"] += 1
             _require(bool(running) and "is still running" in str(exc), f"unprepare was rejected: {exc}")

@@ -155,7 +155,9 @@ def _of_chart() -> Iterator[Message]:
 def _of_page() -> Iterator[Message]:
     for path in source.ROOT.glob("tools/*/src/*/features/ui/page/**/*"):
         pattern = {".js": r"'([^'\n]*)'|`([^`\n]*)`", ".html": r">([^<]+)<()"}.get(path.suffix)
-        for groups in re.findall(pattern, path.read_text()) if pattern else ():
+        if not pattern:
+            continue
+        for groups in re.findall(pattern, path.read_text()):
             yield Message("vgpu_kubectl.features.ui.page", re.sub(r"\$\{.*?\}", VALUE, "".join(groups)))
 
 

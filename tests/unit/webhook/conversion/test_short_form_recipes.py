@@ -21,7 +21,8 @@ def _gpu_limits(node: object) -> Iterator[Object]:
     if isinstance(node, dict) and any("nvidia.com/" in key for key in node):
         yield {name: str(amount) for name, amount in node.items()}
     elif isinstance(node, dict | list):
-        for child in node.values() if isinstance(node, dict) else node:
+        children = node.values() if isinstance(node, dict) else node
+        for child in children:
             yield from _gpu_limits(child)
 
 

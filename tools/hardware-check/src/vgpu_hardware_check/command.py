@@ -42,8 +42,9 @@ def check_hardware(*, library_path: Path | None, report_path: Path, allow_busy: 
     with _interruptible():
         try:
             _check_gpu(progress, library, allow_busy=allow_busy)
-            for check in check_defects(library) if library else ():
-                report.add(check)
+            if library:
+                for check in check_defects(library):
+                    report.add(check)
             _ignore_signals()
         except KeyboardInterrupt:
             progress.note_interrupt()

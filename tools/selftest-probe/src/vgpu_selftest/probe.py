@@ -38,8 +38,9 @@ def main() -> None:
     _exit_on_sigterm()
     if options.attach:
         _wait_for_attach(options.attach)
-    for result in run_trials(plan, options.limit_bytes, options.cgroup) if plan else ():
-        _write(encode_trial(result))
+    if plan:
+        for result in run_trials(plan, options.limit_bytes, options.cgroup):
+            _write(encode_trial(result))
     first, second = CudaWorker(), CudaWorker()
     if plan is None or plan.is_share:
         _run_steps(first, second, options.limit_bytes)

@@ -66,7 +66,8 @@ def _warnings_below(value: Value) -> Iterator[str]:
         if key in _WITHOUT_EFFECT:
             yield f"{field.where}: has no effect; {_WITHOUT_EFFECT[key]}"
         elif _has_keys(key) and field is in_effect[field.name]:
-            for part in field.items() if field.is_list else (field,):
+            parts = field.items() if field.is_list else (field,)
+            for part in parts:
                 yield from _warnings_below(part)
 
 

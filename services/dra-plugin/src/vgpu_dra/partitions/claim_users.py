@@ -167,7 +167,9 @@ class ClaimUsers:
 
     def _pids_on_gpus(self, uid: ClaimUid) -> set[int]:
         record, pids = self._ledger.records.get(uid), set[int]()
-        for gpu_uuid in {result.gpu_uuid for result in record.results} if record else ():
+        if not record:
+            return pids
+        for gpu_uuid in {result.gpu_uuid for result in record.results}:
             with suppress(NotReady):
                 pids.update(process.pid for process in self._gpu_processes(gpu_uuid))
         return pids

@@ -275,7 +275,9 @@ class Ledger:
             self._records_by_gpu[gpu].pop(record.claim.uid, None)
 
     def _forget_register_uuids(self, record: ClaimRecord | None) -> None:
-        for partition in () if record is None else record.eager_partitions:
+        if record is None:
+            return
+        for partition in record.eager_partitions:
             if partition.register_uuid:
                 self._claim_by_register_uuid.pop(partition.register_uuid, None)
 

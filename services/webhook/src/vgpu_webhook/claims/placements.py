@@ -23,8 +23,10 @@ def validate_placements(
 ) -> AdmissionResponse:
     """The errors and warnings of one request. There are none in a cluster without dynamic MIG."""
     published = {device for node in hardware.dynamic_nodes for device in node if device.is_placement}
+    if not published:
+        return AdmissionResponse()
     errors, warnings, unmatched = list[str](), list[str](), list[str]()
-    for asked in alternatives if published else ():
+    for asked in alternatives:
         of_class = selectors_of_class(asked.device_class)
         if of_class is None or asked.kind not in (Kind.MIG, Kind.UNKNOWN):
             continue
@@ -45,10 +47,13 @@ def validate_placements(
 
 def explain_distinct_uuids(spec: Document, requests: Sequence[Sequence[RequestedDevices]], hardware: Hardware) -> Iterator[str]:
     """A warning for each constraint that needs different UUIDs of several MIG devices, if the cluster has placements."""
+    if not hardware.dynamic_nodes:
+        return
     bound: defaultdict[Constraint, dict[str, int]] = defaultdict(dict)
-    for request in chain(*read_claim(spec, requests, {})) if hardware.dynamic_nodes else ():
-        for constraint in request.constraints if request.asked.kind is Kind.MIG and STATIC_ONLY not in request.selectors else ():
-            bound[constraint][request.asked.request.partition("/")[0]] = request.asked.count
+    for request in chain(*read_claim(spec, requests, {})):
+        if request.asked.kind is Kind.MIG and STATIC_ONLY not in request.selectors:
+            for constraint in request.constraints:
+                bound[constraint][request.asked.request.partition("/")[0]] = request.asked.count
     for constraint, counts in bound.items():
         if constraint.is_distinct and constraint.attribute == f"{driver.NAME}/uuid" and sum(counts.values()) > 1:
             yield (

@@ -36,14 +36,15 @@ def advise(steps: _Steps, nodes: frozenset[Node]) -> str:
     choices = [subset for count in range(1, len(remedies) + 1) for subset in combinations(remedies, count)]
     # Extended resources have neither names nor constraints. Each attempt takes time, and blocks all other reviews.
     can_change = all(step.request for step in steps) and sum(len(step.options) for step in steps) <= _MOST_OPTIONS
-    for chosen in sorted(choices, key=lambda subset: (_one_profile in subset, _on_one_gpu in subset)) if can_change else ():
-        changed, advice = steps, []
-        for remedy in chosen:
-            before = changed
-            changed, words = remedy(before, node)
-            advice += [words] if changed != before else []
-        if is_admitted(changed, nodes):
-            return ", or ".join(filter(None, (", and ".join(advice), _fewer(steps, nodes))))
+    if can_change:
+        for chosen in sorted(choices, key=lambda subset: (_one_profile in subset, _on_one_gpu in subset)):
+            changed, advice = steps, []
+            for remedy in chosen:
+                before = changed
+                changed, words = remedy(before, node)
+                advice += [words] if changed != before else []
+            if is_admitted(changed, nodes):
+                return ", or ".join(filter(None, (", and ".join(advice), _fewer(steps, nodes))))
     return _fewer(steps, nodes) or "request fewer devices or alternatives per pod, and list the largest profile first"
 
 
@@ -112,7 +113,9 @@ def _on_one_gpu(steps: _Steps, node: Node) -> tuple[_Steps, str]:
 def _fewer(steps: _Steps, nodes: frozenset[Node]) -> str:
     """The advice to lower the count of a pod's only request. Empty if it has several."""
     first, *others = (option for step in steps for option in step.options)
-    for count in range(first.count - 1, 0, -1) if not others else ():
+    if others:
+        return ""
+    for count in range(first.count - 1, 0, -1):
         if is_admitted((replace(steps[0], options=(replace(first, count=count),)),), nodes):
             return f"request at most {count} such devices per pod"
     return ""

@@ -160,8 +160,9 @@ class GrpcServer:
             watch.cancel()
         if calls := server.calls():
             _, running = await asyncio.wait(calls, timeout=grace_s)
-            for connection in self.connections if running else ():
-                connection.send_goaway(last_processed=0)
+            if running:
+                for connection in self.connections:
+                    connection.send_goaway(last_processed=0)
         await server.cancel_calls()
         await self._close_connections(disconnect_s)
 

@@ -75,7 +75,9 @@ def explain_class(asked: RequestedDevices, known: Collection[str]) -> Iterator[s
 
 def explain_capacities(asked: RequestedDevices) -> Iterator[str]:
     """Yields a message for each capacity that a share does not have."""
-    for name in asked.unknown if asked.kind is Kind.SHARE else ():
+    if asked.kind is not Kind.SHARE:
+        return
+    for name in asked.unknown:
         meant = get_close_matches(name, CAPACITIES, n=1, cutoff=0.5)
         hint = f"; did you mean `{meant[0]}`?" if meant else ""
         yield f"{asked.who} specifies `{name}`, which a GPU does not have; it has `cores` and `memory`{hint}"

@@ -117,7 +117,8 @@ def _allocate(
         if any(result is None for result in alone):
             return None
     usage = Usage(used)
-    for group in _matching_groups(claims, devices) if may_reorder else [devices]:
+    groups = _matching_groups(claims, devices) if may_reorder else [devices]
+    for group in groups:
         search = _Search(group, usage, stride=0 if repeats_devices else 1, charges_admin_access=charges_admin_access)
         # Without this, the search would try every combination of the requests before one that can never fit.
         if len(requests) > 1 and not all(any(map(search.has_enough, alternatives)) for _, alternatives in requests):

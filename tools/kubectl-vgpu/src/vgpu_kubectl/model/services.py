@@ -180,7 +180,8 @@ def _fault_notes(answers: Mapping[str, NodeUsage | str], published: Collection[s
     """Returns a note for each failure. It omits missing permissions for nodes whose claims have the usage."""
     nodes_by_fault: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
     for node, answer in answers.items():
-        for fault in answer.unknown if isinstance(answer, NodeUsage) else (answer,):
+        faults = answer.unknown if isinstance(answer, NodeUsage) else (answer,)
+        for fault in faults:
             if fault == OUTSIDE:
                 nodes_by_fault["not measured", fault].append(node)
             elif node not in published:

@@ -63,7 +63,9 @@ def driver_fault_of(taint: Document) -> driver_faults.DriverFault | None:
 def containers_by_claim(pod: Document) -> dict[str, list[str]]:
     """Returns the containers that reference each of the pod's claims, by the claim's name."""
     users: dict[str, list[str]] = {claim: [] for claim in fields.all_claim_names(pod)}
-    for container in fields.containers(pod) if users else ():
+    if not users:
+        return users
+    for container in fields.containers(pod):
         for claim, _ in fields.claim_references(pod, container):
             if claim:
                 users[claim].append(container["name"])

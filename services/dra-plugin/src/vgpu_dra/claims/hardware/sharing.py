@@ -65,10 +65,11 @@ class SharingSetup:
             StorageFailed: a plan cannot be written.
         """
         uid, sharing = record.claim.uid, record.sharing
-        for gpu, interval in () if is_in_use else sharing.time_slices:
-            if self._setup is None:
-                raise PreconditionFailed(f"it configures TimeSlicing, but {NO_GPU_SETUP}")
-            self._setup.set_time_slice(uid, gpu, interval)
+        if not is_in_use:
+            for gpu, interval in sharing.time_slices:
+                if self._setup is None:
+                    raise PreconditionFailed(f"it configures TimeSlicing, but {NO_GPU_SETUP}")
+                self._setup.set_time_slice(uid, gpu, interval)
         if not sharing.mps:
             return
         if self._mps is None:

@@ -151,9 +151,13 @@ class Reports:
     def _take_inherited_ends(self, usages: Sequence[GpuUsage], now_s: float) -> Iterator[PodEvent]:
         own = {_key(topic.pod, topic.gpu_uuid) for topic in self._states}
         self._inherited = {key: until_s for key, until_s in self._inherited.items() if now_s < until_s and key not in own}
-        for usage in usages if self._inherited else ():
+        if not self._inherited:
+            return
+        for usage in usages:
             gpu_uuid, offending = usage.gpu.uuid, {share.pod for share in usage.shares if share.exceeds(share.resident_bytes)}
-            for pod in _pods_on(gpu_uuid, [usage]) if gpu_uuid in self._harmless_since else ():
+            if gpu_uuid not in self._harmless_since:
+                continue
+            for pod in _pods_on(gpu_uuid, [usage]):
                 if pod not in offending and self._inherited.pop(_key(pod, gpu_uuid), None) is not None:
                     yield _ended(pod, gpu_uuid, self._harmless_since[gpu_uuid])
 

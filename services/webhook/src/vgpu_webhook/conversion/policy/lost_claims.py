@@ -47,7 +47,9 @@ def explain_repair(pod: Document, after: Document, settings: Settings) -> Iterat
     """A warning for each container that gets a share only because the client has sent the annotation."""
     root = JsonObject(doc=pod)
     before, now = (pod_edits.read_amounts(JsonObject(doc=version), settings) for version in (pod, after))
-    for name in sorted(_without_claim(root, settings)) if _is_copy(pod, settings.mark) else ():
+    if not _is_copy(pod, settings.mark):
+        return
+    for name in sorted(_without_claim(root, settings)):
         if before.get(name) != now.get(name):
             yield f"container {name} gets the share in the annotation {settings.mark}; if it needs none, remove the annotation"
 
@@ -166,7 +168,9 @@ def _with_limits(spec: Document, records: Mapping[str, Document], settings: Sett
 def _with_label(metadata: Document, records: Mapping[str, Document], settings: Settings) -> Document:
     """Returns the metadata with the label by which quotas and updates find a converted pod."""
     labels = metadata.get("labels") or {}
-    for limits in records.values() if settings.mark not in labels else ():
+    if settings.mark in labels:
+        return metadata
+    for limits in records.values():
         if names := asks.names_in(JsonObject(doc={"resources": {"limits": limits}}), is_for_hami=True, settings=settings):
             return {**metadata, "labels": {**labels, settings.mark: names.stack}}
     return metadata

@@ -104,6 +104,8 @@ def _requested(api: Api, pod: Document, container: Document) -> Iterator[int]:
 
 
 def _resize_commands(target: Target | None, memory_bytes: int) -> Iterator[str]:
-    for share in target.shares if target else ():
-        if target and share.limit.memory_bytes < memory_bytes:
+    if target is None:
+        return
+    for share in target.shares:
+        if share.limit.memory_bytes < memory_bytes:
             yield resize_command(target, share, Size(memory_bytes, share.limit.cores_percent))

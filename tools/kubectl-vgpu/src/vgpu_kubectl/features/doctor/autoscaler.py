@@ -29,7 +29,8 @@ def examine_autoscaling(api: Api, installation: Installation, only: str) -> Iter
     labelled: list[Document] = []
     tainted: list[Document] = []
     uninitialized: set[str] = set()
-    for node in [api.get(f"/api/v1/nodes/{only}")] if only else api.list_all("nodes"):
+    nodes = [api.get(f"/api/v1/nodes/{only}")] if only else api.list_all("nodes")
+    for node in nodes:
         running = services.get(node["metadata"]["name"], ())
         if "dra-plugin" in running and autoscaler_checks.misleading_label(node):
             labelled.append(node)

@@ -95,7 +95,9 @@ def _image_id(pod: Document, service: str) -> str:
 
 def _versions(pod: Document, reported: dict[str, str]) -> Iterator[ServiceVersion]:
     is_installer = pod["metadata"]["labels"].get("app.kubernetes.io/component") == "library"
-    for container in () if is_installer else pod["spec"]["containers"]:
+    if is_installer:
+        return
+    for container in pod["spec"]["containers"]:
         known = reported.get(_image_id(pod, container["name"]))
         tag = container["image"].partition("@")[0].rpartition("/")[2].partition(":")[2]
         yield ServiceVersion(

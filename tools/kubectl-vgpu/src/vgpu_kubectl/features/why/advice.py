@@ -54,7 +54,9 @@ def explain_holders(placement: Placement) -> Iterator[str]:
 
 def explain_priority(placement: Placement, pod: Document) -> Iterator[str]:
     """Yields a message if the pod's owner may expect it to preempt the holders of DRA devices."""
-    for node in placement.eligible if pod["spec"].get("preemptionPolicy") != "Never" else ():
+    if pod["spec"].get("preemptionPolicy") == "Never":
+        return
+    for node in placement.eligible:
         lower = {holder.name for holder in node.pods if holder.priority < placement.pod.priority}
         if lower and not all(map(lower.isdisjoint, chain(*placement.holders_by_device(node)))):
             yield NEEDS_COMPONENT

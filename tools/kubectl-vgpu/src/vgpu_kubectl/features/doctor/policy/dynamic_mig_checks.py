@@ -60,8 +60,9 @@ def check_without_webhook(gpus: Iterable[Gpu]) -> Iterator[Finding]:
 def _check_taints(gpus: Iterable[Gpu]) -> Iterator[Finding]:
     tainted: defaultdict[str, list[str]] = defaultdict(list)
     for gpu in gpus:
-        for taint in gpu.dynamic_mig.taints if gpu.dynamic_mig else ():
-            tainted[taint].append(f"{gpu.node}/{gpu.number}")
+        if gpu.dynamic_mig:
+            for taint in gpu.dynamic_mig.taints:
+                tainted[taint].append(f"{gpu.node}/{gpu.number}")
     for taint, places in sorted(item for item in tainted.items() if item[0] != HELD):
         message = f"some MIG placements of these GPUs are unschedulable ({taint}): {join_names(places)}"
         yield wrong(message, advice_for(taint))

@@ -32,8 +32,9 @@ class LostClaimFinder:
     def note_pods(self, pods: Iterable[Document]) -> Iterator[Document]:
         """Records the claims of each running pod, and yields the pod for the next reader."""
         for pod in pods:
-            for claim in usability.containers_by_claim(pod) if _is_running(pod) else ():
-                self._unreserved.setdefault((pod["metadata"]["namespace"], claim), set()).add(_user(pod))
+            if _is_running(pod):
+                for claim in usability.containers_by_claim(pod):
+                    self._unreserved.setdefault((pod["metadata"]["namespace"], claim), set()).add(_user(pod))
             yield pod
 
     def add(self, claim: Document) -> None:

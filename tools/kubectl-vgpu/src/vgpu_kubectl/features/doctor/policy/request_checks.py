@@ -148,7 +148,9 @@ def check_kueue(
     absent: defaultdict[str, set[str]] = defaultdict(set)
     for workload in filter(_awaits_admission, workloads):
         queue = cluster_queue_of.get(f"{workload['metadata']['namespace']}/{workload['spec'].get('queueName')}", "")
-        for pod_set in workload["spec"]["podSets"] if queue in queues else ():
+        if queue not in queues:
+            continue
+        for pod_set in workload["spec"]["podSets"]:
             if queues[queue] or not _TOPOLOGY_FIELDS.isdisjoint(fields.mapping(pod_set, "topologyRequest")):
                 requests = {name: str(amount) for name, amount in pod_requests(pod_set["template"]).items()}
                 absent[full_name(workload)] |= _absent(requests, advertised)
