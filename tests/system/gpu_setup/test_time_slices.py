@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 
 import pytest
 
 from vgpu_dra.claims.hardware.gpu_setup_client import SetupClient
+from vgpu_gpu_setup.journal import SetupJournal
+from vgpu_gpu_setup.time_slices import TimeSlices
 from vgpu_simulator.node.daemons import Daemon
 from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed
 from vgpu_state.ids import ClaimUid, GpuUuid
@@ -78,6 +81,21 @@ def test_a_time_slice_is_set_again_after_a_reset_while_gpu_setup_was_down(
     restart(setup)
 
     assert driver.time_slice(GPU) == "Long"
+
+
+def test_a_time_slice_is_set_again_only_if_the_driver_was_reloaded_between_two_polls(
+    driver: MigDriver, idle_bench: DraBench, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("VGPU_MOCK_PRIVILEGED", "1")
+    time_slices = TimeSlices(SetupJournal(tmp_path, boot_id="boot"), idle_bench.node.driver_root)
+    time_slices.set(A, GPU, "Long", driver_load=1)
+    driver.reset(GPU)
+
+    time_slices.reconcile(GPU, driver_load=1)
+    with_same_driver = driver.time_slice(GPU)
+    time_slices.reconcile(GPU, driver_load=2)
+
+    assert (with_same_driver, driver.time_slice(GPU)) == ("Default", "Long")
 
 
 def test_a_failed_restore_is_finished_by_a_poll(

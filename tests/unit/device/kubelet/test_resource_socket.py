@@ -19,6 +19,31 @@ pytestmark = pytest.mark.usefixtures("virtual_time")
 GPU = "nvidia.com/gpu"
 
 
+def _with_one_gpu(kubelet: DeviceManager) -> ResourceSocket:
+    devices = DeviceList()
+    devices.become((ListedDevice(device_id="GPU-0", is_healthy=True, numa_node=None),))
+    service = PluginService(GPU, devices, lambda: ResourceAllocator(None, GPU, claimed=frozenset))
+    return ResourceSocket(GPU, service, devices, kubelet.directory)
+
+
+async def test_previous_socket_is_removed_after_another_registration(short_dir: Path) -> None:
+    """When the old instance exits, kubelet 1.36 also disconnects from the new one, whose socket still exists."""
+    async with DeviceManager(short_dir, release="1.36").running() as kubelet, asyncio.TaskGroup() as running:
+        old = running.create_task(_with_one_gpu(kubelet).serve())
+        await kubelet.has_healthy(GPU, 1)
+        successor = _with_one_gpu(kubelet)
+        new = running.create_task(successor.serve())
+        await kubelet.until(lambda: kubelet.messages[GPU] == 2)
+
+        old.cancel()
+        await kubelet.until(lambda: kubelet.messages[GPU] == 3)
+        await asyncio.sleep(60)
+
+        assert list(kubelet.directory.glob("vgpu-*.sock")) == kubelet.endpoints(GPU) == [successor.path]
+        assert kubelet.registrations == [GPU] * 3
+        new.cancel()
+
+
 async def test_socket_that_kubelet_removes_immediately_is_recreated(short_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """kubelet removes all sockets when it starts, also one that was made a moment ago."""
     rename, removed = os.rename, list[str]()
@@ -29,13 +54,10 @@ async def test_socket_that_kubelet_removes_immediately_is_recreated(short_dir: P
             removed.append(target.name)
             target.unlink()
 
-    devices = DeviceList()
-    devices.become((ListedDevice(device_id="GPU-0", is_healthy=True, numa_node=None),))
-    service = PluginService(GPU, devices, lambda: ResourceAllocator(None, GPU, claimed=frozenset))
     async with DeviceManager(short_dir).running() as kubelet:
         monkeypatch.setattr(os, "rename", rename_and_remove)
         async with asyncio.TaskGroup() as running:
-            serving = running.create_task(ResourceSocket(GPU, service, devices, kubelet.directory).serve())
+            serving = running.create_task(_with_one_gpu(kubelet).serve())
             await kubelet.has_healthy(GPU, 1)
             serving.cancel()
     assert removed

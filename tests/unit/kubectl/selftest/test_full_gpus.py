@@ -1,4 +1,4 @@
-"""`kubectl vgpu selftest` when its pod is unschedulable."""
+"""`kubectl vgpu selftest` when its pod is unschedulable, and its cleanup after a failure."""
 
 from __future__ import annotations
 
@@ -31,6 +31,7 @@ class Site:
         plugin["metadata"] |= {"namespace": "default", "creationTimestamp": "2026-01-01T00:00:00Z"}
         plugin["spec"]["containers"][0]["image"] = "vgpu-dra-plugin"
         self.socket, self.rejection, self.dry_run = socket, NO_DEVICE, (201, "")
+        self.loses_responses = False
         self.node = {"metadata": {"name": "node-a"}, "spec": {}, "status": {"allocatable": {"cpu": "8", "memory": "32Gi"}}}
         self.objects = {
             "resourceslices": [slice_of("node-a", share_device(0, gib=12))],
@@ -75,7 +76,10 @@ class _Writes(ApiHandler):
             self._answer(code, {"kind": "Status", "code": code, "message": message})
         else:
             self.site.create(self.path.rpartition("/")[2], document)
-            self._answer(201, document)
+            if self.site.loses_responses:
+                self._answer(504, {"kind": "Status", "code": 504, "reason": "Timeout", "message": "request did not complete"})
+            else:
+                self._answer(201, document)
 
     def do_DELETE(self):  # noqa: N802
         self.rfile.read(int(self.headers["Content-Length"]))
@@ -160,3 +164,29 @@ def test_resource_of_a_device_plugin_is_full_only_if_it_has_healthy_gpus(site, h
 
     assert result.is_good == is_good
     assert result.shown[0] == (Mentions("SKIP", "no room for one nvidia.com/gpu") if is_good else Mentions("FAIL", "not start"))
+
+
+def test_job_is_deleted_although_the_response_to_its_creation_is_lost(site):
+    site.loses_responses = True
+
+    result = site.selftest()
+
+    assert result.shown[0] == Mentions("FAIL  pod", "request did not complete")
+    assert "PASS  cleanup         the Job and its pod are deleted" in result.shown
+    assert site.objects["jobs"] == []
+
+
+def test_ctrl_c_deletes_the_job(site, monkeypatch):
+    jobs_at_interrupt = []
+
+    def interrupt(_job):
+        jobs_at_interrupt.extend(site.objects["jobs"])
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(run.ProbeJob, "read_pod", interrupt)
+
+    with pytest.raises(KeyboardInterrupt):
+        site.selftest()
+
+    assert (len(jobs_at_interrupt), site.objects["jobs"]) == (1, [])
+    assert [claim["metadata"]["name"] for claim in site.objects["resourceclaims"]] == ["held"]
