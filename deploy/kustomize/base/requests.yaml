@@ -130,8 +130,9 @@ spec:
         !object.metadata.?annotations[?'manager.nvidia.com/short-form'].orValue('').contains('"' + container.name + '":') &&
         dyn(container).?resources.?claims.orValue([]).size() == 0)
   validations:
+    # `dyn` is needed because the type checker takes containers and init containers for different types.
     - expression: >-
-        !(object.spec.containers + object.spec.?initContainers.orValue([])).exists(container,
+        !(dyn(object.spec).containers + dyn(object.spec).?initContainers.orValue([])).exists(container,
         ['memory', 'cores', 'count'].exists(name, dyn(container).?resources.?limits[?('manager.nvidia.com/' + name)].orValue('0') != '0'))
       message: >-
         manager.nvidia.com/memory was not converted to a claim, so the pod would get no GPU; that needs components/webhook (Helm:
