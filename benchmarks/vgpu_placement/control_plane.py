@@ -133,6 +133,7 @@ class ControlPlane:
             "--endpoint-reconciler-type=none",
             "--service-cluster-ip-range=10.96.0.0/24",
             "--authorization-mode=RBAC",
+            "--allow-privileged=true",  # as kubeadm sets it; gpu-setup and mps need it
             # It taints a new node as not ready, and only the node lifecycle controller removes that.
             "--disable-admission-plugins=TaintNodesByCondition",
             "--service-account-issuer=https://kubernetes.default.svc",

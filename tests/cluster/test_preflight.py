@@ -31,6 +31,8 @@ NODE_POOLS = "/apis/karpenter.sh/v1/nodepools"
 # Without the webhook, which has no pod here.
 VALUES = "platform=generic,runtimeClassName=,image.registry=registry.example.com,components.webhook=false,labelNamespace=false"
 SHARES = "sharesOnly=true"
+LINUX = {"kubernetes.io/os": "linux"}
+ONE_NODE = "docs/operate/one-node.md"
 NVIDIA_CLASS = {
     "metadata": {"name": "gpu.nvidia.com"},
     "spec": {"extendedResourceName": GPU, "selectors": [{"cel": {"expression": "device.driver == 'gpu.nvidia.com'"}}]},
@@ -104,6 +106,7 @@ def mixed_site(site):
 
 
 def test_pool_for_shares_warns_until_another_node_serves_plain_pods(site):
+    site.add_node(gpu_node("without-gpus"))
     assert site.warnings(SHARES) == [Mentions("no other node advertises nvidia.com/gpu", "set sharesOnly=false")]
 
     site.add_node(gpu_node("node-b", {GPU: "4"}))
@@ -111,6 +114,41 @@ def test_pool_for_shares_warns_until_another_node_serves_plain_pods(site):
 
     assert "WARNING" not in notes
     assert "These nodes serve only shares" in notes
+
+
+@pytest.mark.parametrize(
+    ("allocatable", "values", "on_one_node", "on_several"),
+    [
+        ("4", "nodeSelector.pool=new", "stop that plugin and label the node", "add a node pool with these labels"),
+        ("4", "preflight=true", "stop that plugin and its GPU pods", "drain each node before"),
+        ("0", "preflight=true", "has stopped", "has stopped"),
+    ],
+    ids=["not labelled", "labelled", "stopped"],
+)
+def test_only_node_with_a_device_plugin_is_led_to_its_page(site, allocatable, values, on_one_node, on_several):
+    site.label({f"{GPU}.sharing-strategy": "time-slicing"})
+    site.api.patch("/api/v1/nodes/node-a/status", {"status": {"capacity": {GPU: "4"}, "allocatable": {GPU: allocatable}}})
+
+    notes = site.notes(f"{SHARES},{values}")
+    site.add_node(gpu_node("node-b", {GPU: "4"}))
+
+    assert re.findall("WARNING: (.*)", notes) == [Mentions(on_one_node, ONE_NODE), Mentions("time-slicing", "share", ONE_NODE)]
+    assert set(re.findall(r"docs/\S+\.md", notes)) == {ONE_NODE}
+    assert re.findall("[^.]*(?:drain|other node)[^,]*", notes) == [" For the steps that need no drain"]
+    assert site.warnings(f"{SHARES},{values}")[0] == Mentions(on_several, "docs/migrate/node-by-node.md")
+
+
+def test_disruption_budget_is_a_warning_while_only_one_node_can_run_the_webhook(site):
+    values = f"{SHARES},components.webhook=true"
+    site.label(LINUX)
+    blocked = Mentions("only node-a can run the webhook", "blocks every drain of that node", "set webhook.replicas=1")
+    assert site.warnings(values) == [blocked]
+    assert site.warnings(f"{values},webhook.replicas=1") == []
+
+    site.add_node(gpu_node("node-b", {GPU: "4"}, LINUX) | {"spec": {"taints": [{"key": "dedicated", "effect": "NoSchedule"}]}})
+
+    assert site.warnings(values) == [blocked]
+    assert site.warnings(f"{values},webhook.tolerations[0].operator=Exists") == []
 
 
 @pytest.mark.parametrize("major", MAJORS)
@@ -196,6 +234,7 @@ def test_neither_an_installation_nor_an_upgrade_takes_the_resource_of_another_cl
 
 
 def test_upgrade_is_checked_only_for_what_it_changes(site):
+    site.add_node(gpu_node("without-gpus"))
     workload, config_map = mixed_cluster.descheduler("evicts-by-default")
     site.create("/apis/batch/v1/namespaces/kube-system/cronjobs", workload)
     site.create(CONFIG_MAPS, config_map)

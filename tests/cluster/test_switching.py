@@ -55,9 +55,10 @@ def test_the_preflight_warns_of_the_plugin_and_of_older_pods(cluster_with: Calla
         wait_allocatable(cluster, node, "0")
         stopped = type_commands(cluster, dry_run).partition("NOTES:")[2]
 
-    assert [notes.count("WARNING") for notes in (unlabelled, labelled, stopped)] == [1, 2, 2]
-    assert f"{node} runs a device plugin: add a node pool with these labels, or switch a node in" in unlabelled
-    assert f"a device plugin advertises the GPUs of {node}, so the driver cannot use them: drain each node" in labelled
+    assert [notes.count("WARNING") for notes in (unlabelled, labelled, stopped)] == [2, 3, 3]
+    assert f"{node} runs a device plugin: stop that plugin and label the node" in unlabelled
+    assert f"a device plugin advertises the GPUs of {node}, so the driver cannot use them: stop that plugin" in labelled
+    assert f"only {node} can run the webhook" in labelled
     assert "older than the webhook, so they stay Pending: default/first. Recreate each" in labelled
     assert f"the device plugin on {node} has stopped: the GPUs become available within six minutes" in stopped
 

@@ -8,7 +8,8 @@ platform: ""
 # Omits extended-resource, and makes `deviceKind: vgpu` the default in draPlugin.config.map.
 sharesOnly: false
 
-# Checks the cluster before the first installation, and fails if the driver cannot work there. An upgrade checks what it enables.
+# Checks the cluster before the first installation, and fails if the driver cannot work there. An upgrade checks what it enables,
+# and fails if it would remove our pods from a node whose GPUs are in use.
 preflight: true
 
 global:

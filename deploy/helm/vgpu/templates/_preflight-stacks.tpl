@@ -8,7 +8,7 @@
     {{- if and (include "vgpu.has" (list $ "extended-resource")) (not $served) }}
       {{- include "vgpu.preflight.takenResource" . }}
       {{- include "vgpu.preflight.hami" (last .) }}
-    {{- else if and $.Values.sharesOnly (or $.Release.IsInstall $served) (not (include "vgpu.has" (list $ "device-plugin"))) }}
+    {{- else if and $.Values.sharesOnly (not (last .).isOneNode) (or $.Release.IsInstall $served) (not (include "vgpu.has" (list $ "device-plugin"))) }}
       {{- include "vgpu.preflight.plainPods" . }}
     {{- end }}
   {{- end }}
@@ -39,7 +39,7 @@
   {{- end }}
 {{- end }}
 
-{{/* (context, findings): warns if nothing outside a pool for shares serves nvidia.com/gpu. */}}
+{{/* (context, findings): warns if nothing outside a pool for shares serves nvidia.com/gpu. One node has no outside. */}}
 {{- define "vgpu.preflight.plainPods" }}
   {{- $pod := (include "vgpu.node" (first .) | fromYaml).spec.template.spec }}
   {{- $isServed := hasKey (include "vgpu.preflight.otherClasses" . | fromJson) "nvidia.com/gpu" }}
@@ -64,6 +64,9 @@
   {{- end }}
   {{- range $method, $names := $byMethod }}
     {{- $text := printf "a device plugin divides the GPUs of %s (%s). If you switch such a node in, nvidia.com/gpu means a whole GPU there, so fewer of its pods run, or none. Before the drain, give each container a share with manager.nvidia.com/memory, and lower a count that means several slices. Or keep that configuration with our device-plugin: see docs/migrate/node-by-node.md#nodes-that-share-gpus-already" (include "vgpu.preflight.names" $names) $method }}
+    {{- if (last $).isOneNode }}
+      {{- $text = printf "a device plugin divides the GPUs of %s (%s). Once it has stopped, each of its containers needs a share: add manager.nvidia.com/memory to its limits, as in docs/operate/one-node.md" (first $names) $method }}
+    {{- end }}
     {{- include "vgpu.preflight.add" (list (last $) "warnings" $text) }}
   {{- end }}
 {{- end }}

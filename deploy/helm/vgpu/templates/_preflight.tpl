@@ -1,20 +1,22 @@
 {{/*
 Finds what keeps a first installation from working, or what it would break elsewhere. `helm template` sees only the version. An
-upgrade checks only what it newly enables. A pool that is scaled to zero has no nodes to check, so it gets warnings only.
+upgrade checks only what it newly enables, and which nodes it leaves. A pool that is scaled to zero has no nodes to check, so it gets
+warnings only.
 */}}
 
 {{- define "vgpu.preflight" }}
   {{- with (include "vgpu.preflight.findings" . | fromJson).errors }}
-    {{- fail (printf "this installation cannot work:\n- %s\nTo install anyway, set preflight=false. See docs/operate/setup.md" (join "\n- " .)) }}
+    {{- $words := $.Release.IsUpgrade | ternary (list "upgrade" "upgrade") (list "installation" "install") }}
+    {{- fail (printf "this %s cannot work:\n- %s\nTo %s anyway, set preflight=false. See docs/reference/preflight.md" (first $words) (join "\n- " .) (last $words)) }}
   {{- end }}
 {{- end }}
 
 {{/*
-JSON: the lists `errors` and `warnings`. Without `platform`, a cluster may be prepared after the installation, so its `obstacles`
-are warnings.
+JSON: the lists `errors` and `warnings`, and `isOneNode`. Without `platform`, a cluster may be prepared after the installation, so
+its `obstacles` are warnings.
 */}}
 {{- define "vgpu.preflight.findings" }}
-  {{- $found := dict "errors" list "obstacles" list "warnings" list }}
+  {{- $found := dict "errors" list "obstacles" list "warnings" list "isOneNode" false }}
   {{- if ne (toString .Values.preflight) "false" }}
     {{- $version := .Capabilities.KubeVersion.Version }}
     {{- if and .Release.IsInstall .Values.platform (not .Values.devicePluginOnly) (semverCompare "<1.36.2-0" $version) }}
@@ -22,14 +24,18 @@ are warnings.
       {{- include "vgpu.preflight.add" (list $found "errors" $text) }}
     {{- end }}
     {{- if not (include "vgpu.hook.isOffline" .) }}
-      {{- if .Release.IsInstall }}{{ include "vgpu.preflight.cluster" (list . $found) }}{{ end }}
+      {{- $nodes := (lookup "v1" "Node" "" "").items | default list }}
+      {{- $_ := set $found "isOneNode" (eq (len $nodes) 1) }}
+      {{- if .Release.IsInstall }}{{ include "vgpu.preflight.cluster" (list . $nodes $found) }}{{ end }}
+      {{- include "vgpu.preflight.excludedNodes" (list . $nodes $found) }}
+      {{- include "vgpu.preflight.disruptionBudget" (list . $nodes $found) }}
       {{- include "vgpu.preflight.extendedResource" (list . $found) }}
       {{- include "vgpu.preflight.descheduler" (list . $found) }}
     {{- end }}
   {{- end }}
   {{- $severity := empty .Values.platform | ternary "warnings" "errors" }}
   {{- range $found.obstacles }}{{ include "vgpu.preflight.add" (list $found $severity .) }}{{ end }}
-  {{- pick $found "errors" "warnings" | toJson }}
+  {{- pick $found "errors" "warnings" "isOneNode" | toJson }}
 {{- end }}
 
 {{/* (findings, name of a list, text): appends in place. */}}
@@ -37,14 +43,14 @@ are warnings.
   {{- $_ := set (first .) (index . 1) (append (get (first .) (index . 1)) (last .)) }}
 {{- end }}
 
-{{/* (context, findings): compares the pod that publishes the GPUs with the cluster. */}}
+{{/* (context, nodes, findings): compares the pod that publishes the GPUs with the cluster. */}}
 {{- define "vgpu.preflight.cluster" }}
   {{- $ := first . }}
   {{- $found := last . }}
   {{- $pod := (include (empty $.Values.devicePluginOnly | ternary "vgpu.node" "vgpu.devicePlugin") $ | fromYaml).spec.template.spec }}
   {{- $selected := list }}
   {{- $others := list }}
-  {{- range (lookup "v1" "Node" "" "").items }}
+  {{- range index . 1 }}
     {{- if include "vgpu.preflight.missingLabels" (list $pod .) }}{{ $others = append $others . }}
     {{- else }}{{ $selected = append $selected . }}
     {{- end }}
@@ -67,14 +73,6 @@ are warnings.
   {{- end }}
 {{- end }}
 
-{{/* (pod, node): the labels of the pod's nodeSelector that the node lacks, each as " KEY=VALUE". */}}
-{{- define "vgpu.preflight.missingLabels" }}
-  {{- $labels := (last .).metadata.labels | default dict }}
-  {{- range $key, $value := (first .).nodeSelector }}
-    {{- if not (and (hasKey $labels $key) (eq (get $labels $key) (toString $value))) }} {{ $key }}={{ $value }}{{ end }}
-  {{- end }}
-{{- end }}
-
 {{/* (pod, nodes, findings): explains that the pod selects none of the nodes. */}}
 {{- define "vgpu.preflight.labels" }}
   {{- $pod := first . }}
@@ -83,7 +81,8 @@ are warnings.
   {{- $served := list }}
   {{- range index . 1 }}{{ if include "vgpu.preflight.pluginResource" . }}{{ $served = append $served .metadata.name }}{{ end }}{{ end }}
   {{- if $served }}
-    {{- $text := printf "no node has the labels%s yet, and %s runs a device plugin: add a node pool with these labels, or switch a node in: docs/migrate/node-by-node.md" (include "vgpu.preflight.missingLabels" (list $pod (dict "metadata" dict))) (first $served) }}
+    {{- $remedy := (last .).isOneNode | ternary "stop that plugin and label the node, as in docs/operate/one-node.md" "add a node pool with these labels, or switch a node in: docs/migrate/node-by-node.md" }}
+    {{- $text := printf "no node has the labels%s yet, and %s runs a device plugin: %s" (include "vgpu.preflight.missingLabels" (list $pod (dict "metadata" dict))) (first $served) $remedy }}
     {{- include "vgpu.preflight.add" (list (last .) "warnings" $text) }}
   {{- else if $gpuNode }}
     {{- $name := $gpuNode.metadata.name }}
@@ -127,13 +126,33 @@ are warnings.
       {{- end }}
     {{- end }}
   {{- end }}
+  {{- $isOneNode := (last .).isOneNode }}
+  {{- $page := $isOneNode | ternary "docs/operate/one-node.md" "docs/migrate/node-by-node.md" }}
   {{- with $running }}
-    {{- $text := printf "a device plugin advertises the GPUs of %s, so the driver cannot use them: drain each node before you remove that plugin, as in docs/migrate/node-by-node.md" (include "vgpu.preflight.names" .) }}
+    {{- $remedy := $isOneNode | ternary "stop that plugin and its GPU pods" "drain each node before you remove that plugin" }}
+    {{- $text := printf "a device plugin advertises the GPUs of %s, so the driver cannot use them: %s, as in %s" (include "vgpu.preflight.names" .) $remedy $page }}
     {{- include "vgpu.preflight.add" (list (last $) "warnings" $text) }}
   {{- end }}
   {{- with $stopped }}
-    {{- $text := printf "the device plugin on %s has stopped: the GPUs become available within six minutes. Delete the pods that still have GPUs from it: docs/migrate/node-by-node.md" (include "vgpu.preflight.names" .) }}
+    {{- $text := printf "the device plugin on %s has stopped: the GPUs become available within six minutes. Delete the pods that still have GPUs from it: %s" (include "vgpu.preflight.names" .) $page }}
     {{- include "vgpu.preflight.add" (list (last $) "warnings" $text) }}
+  {{- end }}
+{{- end }}
+
+{{/* (context, nodes, findings): warns if the release adds a PodDisruptionBudget that no eviction from the webhook's node can satisfy. */}}
+{{- define "vgpu.preflight.disruptionBudget" }}
+  {{- $ := first . }}
+  {{- $hasBudget := and (include "vgpu.has" (list $ "webhook")) (gt (int $.Values.webhook.replicas) 1) }}
+  {{- if and $hasBudget (not (lookup "policy/v1" "PodDisruptionBudget" $.Release.Namespace "vgpu-webhook")) }}
+    {{- $pod := (include "vgpu.webhook" $ | fromYaml).spec.template.spec }}
+    {{- $usable := list }}
+    {{- range index . 1 }}
+      {{- if not (include "vgpu.preflight.exclusion" (list $pod .)) }}{{ $usable = append $usable .metadata.name }}{{ end }}
+    {{- end }}
+    {{- if eq (len $usable) 1 }}
+      {{- $text := printf "only %s can run the webhook, so its PodDisruptionBudget blocks every drain of that node: set webhook.replicas=1" (first $usable) }}
+      {{- include "vgpu.preflight.add" (list (last .) "warnings" $text) }}
+    {{- end }}
   {{- end }}
 {{- end }}
 
@@ -159,7 +178,7 @@ the findings, which are computed twice, because it lists all pods.
     {{- end }}
   {{- end }}
   {{- with uniq $waiting }}
-    {{- printf "these pods request a share but are older than the webhook, so they stay Pending: %s. Recreate each: kubectl delete pod NAME --namespace NAMESPACE" (include "vgpu.preflight.names" .) }}
+    {{- printf "these pods request a share but are older than the webhook, so they stay Pending: %s. Recreate each: kubectl delete pod NAME --namespace NAMESPACE --timeout=5m" (include "vgpu.preflight.names" .) }}
   {{- end }}
 {{- end }}
 
@@ -180,21 +199,4 @@ the findings, which are computed twice, because it lists all pods.
   {{- if $blocked }}
     {{- include "vgpu.preflight.add" (list (last .) (eq (len $blocked) (len (index . 1)) | ternary "obstacles" "warnings") (first $blocked)) }}
   {{- end }}
-{{- end }}
-
-{{/* (pod, node): a toleration for each key of the taints that exclude the pod. Kubernetes removes its own taints, or tolerates them for DaemonSets. */}}
-{{- define "vgpu.preflight.untolerated" }}
-  {{- $pod := first . }}
-  {{- $keys := list }}
-  {{- range $taint := ((last .).spec).taints }}
-    {{- $isTolerated := or (eq .effect "PreferNoSchedule") (regexMatch `^node\.(cloudprovider\.)?kubernetes\.io/` .key) }}
-    {{- range $pod.tolerations }}
-      {{- $hasValue := or (eq (.operator | default "") "Exists") (eq (.value | default "") ($taint.value | default "")) }}
-      {{- if and $hasValue (has (.key | default "") (list "" $taint.key)) (has (.effect | default "") (list "" $taint.effect)) }}
-        {{- $isTolerated = true }}
-      {{- end }}
-    {{- end }}
-    {{- if not $isTolerated }}{{ $keys = append $keys .key }}{{ end }}
-  {{- end }}
-  {{- range uniq $keys }} {key: {{ . }}, operator: Exists}{{ end }}
 {{- end }}

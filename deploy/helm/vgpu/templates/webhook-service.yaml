@@ -12,7 +12,7 @@ spec:
     app.kubernetes.io/component: webhook
   ports:
     - {port: 443, targetPort: reviews}
-{{- /* With one replica, it would block every drain of that replica's node. */}}
+{{- /* With one replica, it would block every drain of that replica's node. With one node it does too, and the preflight warns. */}}
 {{- if gt (int .Values.webhook.replicas) 1 }}
 ---
 apiVersion: policy/v1
