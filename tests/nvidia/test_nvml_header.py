@@ -98,7 +98,13 @@ def test_the_table_has_an_outcome_for_each_documented_error() -> None:
     assert [(function, error) for function, row in CALLS.items() for error in documented[function] - set(row.outcomes)] == []
 
 
-@pytest.mark.parametrize(("branch", "newer"), [("535", {"nvmlDeviceGetProcessesUtilizationInfo"}), ("550", set())])
+@pytest.mark.parametrize(
+    ("branch", "newer"),
+    [
+        ("535", {"nvmlDeviceGetProcessesUtilizationInfo", "nvmlDeviceGetGpuFabricInfoV", "nvmlDeviceGetTemperatureV"}),
+        ("550", {"nvmlDeviceGetTemperatureV"}),
+    ],
+)
 def test_the_real_library_exports_each_call(branch: str, newer: set[str]) -> None:
     library = next(file for file in parts.driver_dir(branch).rglob(f"libnvidia-ml.so.{branch}.*") if not file.is_symlink())
 

@@ -79,7 +79,7 @@ def test_all_readers_succeed_without_libcuda(read: Read) -> None:
 @pytest.mark.parametrize("function", CALLS)
 def test_an_error_costs_only_what_the_table_lists(read: Read, function: str) -> None:
     row = CALLS[function]
-    given = [fault(row.without, "NOT_SUPPORTED", row.gpu)] if row.without else []
+    given = [fault(row.without, "FUNCTION_NOT_FOUND", row.gpu)] if row.without else []
     healthy = read()
 
     found = {error: set(differences(healthy, read(*given, fault(function, error, row.gpu)))) for error in row.outcomes}

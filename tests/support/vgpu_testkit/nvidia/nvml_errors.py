@@ -43,6 +43,7 @@ _NO_MIG = "inventory.gpu1.mig_devices=[] inventory.errors=1"
 _NO_EVENTS = "-events.gpu0 -events.gpu1 -events.gpu2 events.xids=[]"
 _NO_PAIRS = "-topology.0-1 -topology.0-2"
 _NO_RESERVE = "inventory.gpu0.reserved_bytes=None"
+_REMOVED = "FUNCTION_NOT_FOUND DEPRECATED"
 _NO_MPS = "-mps_start -mps_stop"
 _NO_SAMPLES = {"NOT_FOUND": "usage.gpu0.process.compute_percent=0 loads.gpu0=None", _LOST: "-usage.gpu0 -loads.gpu0"}
 
@@ -87,7 +88,10 @@ CALLS = {
     "nvmlDeviceGetArchitecture": Row("inventory.gpu0.traits.architecture=None", {_LOST: _NO_GPU0}),
     "nvmlDeviceGetCudaComputeCapability": Row("inventory.gpu0.traits.compute_capability=None", {_LOST: _NO_GPU0}),
     "nvmlDeviceGetPciInfo_v3": Row("inventory.gpu0.traits.pci_bus_id=None", {_LOST: f"{_NO_GPU0} -usage.gpu0"}),
-    "nvmlDeviceGetGpuFabricInfo": Row("inventory.gpu0.fabric=None", {_LOST: _NO_GPU0}),
+    "nvmlDeviceGetGpuFabricInfo": Row("inventory.gpu0.fabric=None", {_LOST: _NO_GPU0, _REMOVED: ""}),
+    "nvmlDeviceGetGpuFabricInfoV": Row(
+        "inventory.gpu0.fabric=None", {_LOST: _NO_GPU0}, also="ARGUMENT_VERSION_MISMATCH", without="nvmlDeviceGetGpuFabricInfo"
+    ),
     # Health
     "nvmlDeviceGetFieldValues": Row("inventory.gpu0.recovery_action=None", {_LOST: _NO_GPU0}),
     "nvmlDeviceGetTotalEccErrors": Row("inventory.gpu0.uncorrected_errors=None", {f"{_LOST} RESET_REQUIRED": _NO_GPU0}),
@@ -96,7 +100,13 @@ CALLS = {
     # Usage. For a GPU without shared loads, the enforcement library queries NVML itself.
     "nvmlDeviceGetUtilizationRates": Row("usage.gpu0.compute_used_percent=None", {_LOST: "-usage.gpu0"}),
     "nvmlDeviceGetPowerUsage": Row("usage.gpu0.power_watts=None", {_LOST: "-usage.gpu0"}),
-    "nvmlDeviceGetTemperature": Row("usage.gpu0.temperature_celsius=None", {_LOST: "-usage.gpu0"}),
+    "nvmlDeviceGetTemperature": Row("usage.gpu0.temperature_celsius=None", {_LOST: "-usage.gpu0", _REMOVED: ""}),
+    "nvmlDeviceGetTemperatureV": Row(
+        "usage.gpu0.temperature_celsius=None",
+        {_LOST: "-usage.gpu0"},
+        also="ARGUMENT_VERSION_MISMATCH",
+        without="nvmlDeviceGetTemperature",
+    ),
     "nvmlDeviceGetComputeRunningProcesses_v3": Row(
         "inventory.users=[] usage.gpu0.process=None -loads.gpu0",
         {_LOST: f"{_NO_GPU0} -usage.gpu0 -loads.gpu0"},

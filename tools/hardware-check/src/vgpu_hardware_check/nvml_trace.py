@@ -1,7 +1,7 @@
 """Reports each NVML call of this process, and adds the function's name to each NVML error.
 
-nvidia-ml-py (13.615.71, pinned) has no hook for either, so this module wraps its function lookup and its error class. Only the
-check's worker process is traced.
+nvidia-ml-py has no hook for either, so this module wraps its function lookup and its error class. Only the check's worker process
+is traced.
 """
 
 from __future__ import annotations

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import uuid
+from collections.abc import Callable
 from ctypes import byref
 from typing import Any
 
 import pynvml
 
-from vgpu_gpus.nvml.library import query_optional
+from vgpu_gpus.nvml.library import query_deprecated
 
 
 def read_fabric(handle: Any) -> tuple[str, int] | None:  # Any: pynvml's opaque pointer
@@ -19,8 +20,17 @@ def read_fabric(handle: Any) -> tuple[str, int] | None:  # Any: pynvml's opaque 
     Raises:
         NVMLError: the GPU is unhealthy.
     """
-    info = pynvml.c_nvmlGpuFabricInfo_t()
-    query_optional(lambda: pynvml.nvmlDeviceGetGpuFabricInfo(handle, byref(info)))  # without an answer the state stays 0
+
+    def ask(query: Callable[..., object], answer: Any) -> Any:
+        query(handle, byref(answer))
+        return answer
+
+    info = query_deprecated(
+        lambda: ask(pynvml.nvmlDeviceGetGpuFabricInfo, pynvml.c_nvmlGpuFabricInfo_t()),
+        successor=lambda: ask(pynvml.nvmlDeviceGetGpuFabricInfoV, pynvml.c_nvmlGpuFabricInfo_v3_t()),
+    )
+    if info is None:
+        return None
     cluster = uuid.UUID(bytes=bytes(info.clusterUuid))
     is_joined = info.state == pynvml.NVML_GPU_FABRIC_STATE_COMPLETED and info.status == pynvml.NVML_SUCCESS
     return (str(cluster), info.cliqueId) if is_joined and cluster.int else None

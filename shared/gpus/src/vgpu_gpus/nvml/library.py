@@ -1,8 +1,10 @@
 """Loads libnvidia-ml.so.1 for all threads of a process, and reloads it after the driver was replaced.
 
-nvidia-ml-py (13.615.71, pinned) keeps the library and its functions in global variables. Only this module changes them. A library
-is never unloaded, because a thread may hang in it forever. It is loaded by its resolved path: a driver of another version has
-another path. After a reload of the same version the loaded code still fits, and a new session is enough.
+nvidia-ml-py keeps the library and its functions in global variables. Only this module changes them. Only the locks pin its
+version, so `pip install .` takes the newest.
+
+A library is never unloaded, because a thread may hang in it forever. It is loaded by its resolved path: a driver of another
+version has another path. After a reload of the same version the loaded code still fits, and a new session is enough.
 """
 
 from __future__ import annotations
@@ -39,6 +41,7 @@ _ENDED = frozenset(
 )
 _UNSUPPORTED = frozenset({pynvml.NVML_ERROR_NOT_SUPPORTED, pynvml.NVML_ERROR_FUNCTION_NOT_FOUND, pynvml.NVML_ERROR_NO_DATA})
 _UNAVAILABLE = _UNSUPPORTED | {pynvml.NVML_ERROR_NO_PERMISSION, pynvml.NVML_ERROR_DEPRECATED}
+_REMOVED = frozenset({pynvml.NVML_ERROR_FUNCTION_NOT_FOUND, pynvml.NVML_ERROR_DEPRECATED})
 # UNKNOWN is absent: a single query may fail with it on a working GPU. A broken GPU also fails the required calls.
 _LOST = (_ENDED - {pynvml.NVML_ERROR_UNKNOWN}) | {
     pynvml.NVML_ERROR_GPU_IS_LOST,
@@ -81,6 +84,26 @@ def query_optional(ask: Callable[[], _T]) -> _T | None:
         if is_lost(exc):
             raise
         return None
+
+
+def query_deprecated(ask: Callable[[], _T], *, successor: Callable[[], _T]) -> _T | None:
+    """Runs an optional query that NVML has deprecated, or its successor if the driver has removed it.
+
+    The deprecated one comes first, because older drivers lack the successor.
+
+    Raises:
+        NVMLError: the GPU or the driver is lost.
+    """
+
+    def ask_either() -> _T:
+        try:
+            return ask()
+        except pynvml.NVMLError as exc:
+            if exc.value not in _REMOVED:
+                raise
+        return successor()
+
+    return query_optional(ask_either)
 
 
 def query_if_supported(ask: Callable[[], _T]) -> _T | None:

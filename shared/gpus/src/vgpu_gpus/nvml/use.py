@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import pynvml
 
 from vgpu_gpus.nvml import health, mig, pci
-from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, not_ready, query_optional, text
+from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, not_ready, query_deprecated, query_optional, text
 from vgpu_gpus.nvml.samples import read_samples
 from vgpu_gpus.setup.file import StatusFile
 from vgpu_gpus.use import GpuMemory, GpuSample, MigSample, ProcessUsage
@@ -159,7 +159,10 @@ def _read(gpu: Any, index: int, since_us: int) -> GpuSample:  # Any: pynvml's op
             memory_bytes=memory.total_bytes,
             memory_used_bytes=memory.used_bytes,
             compute_used_percent=None if utilization is None else utilization.gpu,
-            temperature_celsius=query_optional(lambda: pynvml.nvmlDeviceGetTemperature(gpu, pynvml.NVML_TEMPERATURE_GPU)),
+            temperature_celsius=query_deprecated(
+                lambda: pynvml.nvmlDeviceGetTemperature(gpu, pynvml.NVML_TEMPERATURE_GPU),
+                successor=lambda: pynvml.nvmlDeviceGetTemperatureV(gpu, pynvml.NVML_TEMPERATURE_GPU),
+            ),
             power_watts=None if milliwatts is None else round(milliwatts / 1000),
         ),
         processes=processes,

@@ -108,6 +108,22 @@ typedef struct {
 } nvmlGpuFabricInfo_t;
 _Static_assert(sizeof(nvmlGpuFabricInfo_t) == 28, "layout of nvmlGpuFabricInfo_t");
 
+typedef struct {
+    unsigned version;
+    nvmlGpuFabricInfo_t first; /* the fields of the first version follow unchanged */
+    unsigned health_mask;
+    unsigned char health_summary;
+} nvmlGpuFabricInfoV_t;
+#define NVML_GPU_FABRIC_INFO_V3 0x03000028u
+_Static_assert(sizeof(nvmlGpuFabricInfoV_t) == 40, "layout of nvmlGpuFabricInfoV_t");
+
+typedef struct {
+    unsigned version, sensor;
+    int celsius;
+} nvmlTemperature_t;
+#define NVML_TEMPERATURE_V1 0x0100000Cu
+_Static_assert(sizeof(nvmlTemperature_t) == 12, "layout of nvmlTemperature_t");
+
 #define NVML_GPU_FABRIC_STATE_COMPLETED 3u
 
 enum { NVML_GPU_INSTANCE_PROFILE_COUNT = 18 };

@@ -146,18 +146,35 @@ EXPORT nvmlReturn_t nvmlDeviceGetNumaNodeId(nvmlDevice_t device, unsigned *node)
 }
 
 /* Every fabric is of the same cluster. A GPU in no fabric answers too, with a state that says so. */
+static nvmlGpuFabricInfo_t fabric_of(const struct gpu *gpu)
+{
+    if (!gpu->has_fabric)
+        return (nvmlGpuFabricInfo_t){0};
+    return (nvmlGpuFabricInfo_t){
+        .cluster_uuid = {0x3f, 0x0c, 0x1f, 0x6e, 0x8f, 0x0a, 0x4f, 0x57, 0x9d, 0x0e, 0x6a, 0x6d, 0x1b, 0x2c, 0x7e, 0x10},
+        .clique_id = (unsigned)gpu->fabric_clique,
+        .state = NVML_GPU_FABRIC_STATE_COMPLETED,
+    };
+}
+
 EXPORT nvmlReturn_t nvmlDeviceGetGpuFabricInfo(nvmlDevice_t device, nvmlGpuFabricInfo_t *info)
 {
     struct gpu gpu;
     nvmlReturn_t status = gate_device(__func__, device, info, &gpu);
     if (status != NVML_SUCCESS)
         return status;
-    *info = (nvmlGpuFabricInfo_t){0};
-    if (gpu.has_fabric)
-        *info = (nvmlGpuFabricInfo_t){
-            .cluster_uuid = {0x3f, 0x0c, 0x1f, 0x6e, 0x8f, 0x0a, 0x4f, 0x57, 0x9d, 0x0e, 0x6a, 0x6d, 0x1b, 0x2c, 0x7e, 0x10},
-            .clique_id = (unsigned)gpu.fabric_clique,
-            .state = NVML_GPU_FABRIC_STATE_COMPLETED,
-        };
+    *info = fabric_of(&gpu);
+    return NVML_SUCCESS;
+}
+
+EXPORT nvmlReturn_t nvmlDeviceGetGpuFabricInfoV(nvmlDevice_t device, nvmlGpuFabricInfoV_t *info)
+{
+    struct gpu gpu;
+    nvmlReturn_t status = gate_device(__func__, device, info, &gpu);
+    if (status != NVML_SUCCESS)
+        return status;
+    if (info->version != NVML_GPU_FABRIC_INFO_V3)
+        return NVML_ERROR_ARGUMENT_VERSION_MISMATCH;
+    *info = (nvmlGpuFabricInfoV_t){.version = NVML_GPU_FABRIC_INFO_V3, .first = fabric_of(&gpu)};
     return NVML_SUCCESS;
 }

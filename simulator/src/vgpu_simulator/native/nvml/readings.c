@@ -201,6 +201,20 @@ EXPORT nvmlReturn_t nvmlDeviceGetTemperature(nvmlDevice_t device, unsigned senso
     return NVML_SUCCESS;
 }
 
+EXPORT nvmlReturn_t nvmlDeviceGetTemperatureV(nvmlDevice_t device, nvmlTemperature_t *temperature)
+{
+    struct gpu gpu;
+    nvmlReturn_t status = gate_device(__func__, device, temperature, &gpu);
+    if (status != NVML_SUCCESS)
+        return status;
+    if (temperature->version != NVML_TEMPERATURE_V1)
+        return NVML_ERROR_ARGUMENT_VERSION_MISMATCH;
+    if (temperature->sensor != 0)
+        return NVML_ERROR_INVALID_ARGUMENT;
+    temperature->celsius = (int)gpu.temperature_c;
+    return NVML_SUCCESS;
+}
+
 EXPORT nvmlReturn_t nvmlDeviceGetPowerUsage(nvmlDevice_t device, unsigned *milliwatts)
 {
     struct gpu gpu;
