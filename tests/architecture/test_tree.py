@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 import subprocess
 import sys
 from collections import Counter, defaultdict
@@ -81,6 +82,18 @@ def test_every_module_says_what_it_is() -> None:
     silent = [str(p.relative_to(ROOT)) for p in hand_written() if p.stat().st_size and not p.read_text().startswith('"""')]
 
     assert silent == [], "start each module with a docstring that says what it owns"
+
+
+def test_no_loop_header_hides_a_condition() -> None:
+    suspects = [path for path in hand_written() if re.search(r"(?m)^ *(async )?for .*( if .*:|\($)", path.read_text())]
+    loops = [
+        f"{path.relative_to(ROOT)}:{node.lineno}"
+        for path in suspects
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.For | ast.AsyncFor) and isinstance(node.iter, ast.IfExp)
+    ]
+
+    assert loops == [], "replace `for x in xs if condition else ():` with an `if`, an early return or a named value"
 
 
 def test_no_lock_file_carries_an_address() -> None:

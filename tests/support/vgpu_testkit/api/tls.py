@@ -91,8 +91,9 @@ class TlsServer:
         """Presents this chain from now on, and closes all connections."""
         (self.folder / "server.pem").write_bytes(b"".join(certificate.pem for certificate in chain) + chain[0].key_pem)
         self.context.load_cert_chain(self.folder / "server.pem")
-        for connection in self.runner.server.connections if self.runner else ():
-            connection.force_close()
+        if self.runner:
+            for connection in self.runner.server.connections:
+                connection.force_close()
 
     def write_kubeconfig(self, *, cluster: Mapping[str, object] | None = None, user: Mapping[str, str] | None = None) -> Path:
         """Writes a kubeconfig for this server into `folder`. By default it has a token, and trusts `ca.crt` beside it."""

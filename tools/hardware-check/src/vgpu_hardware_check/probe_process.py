@@ -70,7 +70,7 @@ class Probe:
 
 @contextmanager
 def run_probe(machine: Machine, arguments: Sequence[object], plan: TrialPlan) -> Iterator[Probe]:
-    """Works like `start_probe`, but the block starts after the last step, while the probe keeps its load."""
+    """Deprecated: use `start_probe`. Here the block starts after the last step, while the probe keeps its load."""
     with start_probe(machine, arguments, plan) as probe:
         probe.read_to_end()
         yield probe

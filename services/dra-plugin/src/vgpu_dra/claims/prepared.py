@@ -40,6 +40,8 @@ _log = structlog.get_logger()
 
 # How long Unprepare is rejected while the cgroups cannot be read. Without a limit, no GPU pod of such a node could terminate.
 UNREADABLE_CGROUPS_TIMEOUT_S = 60.0
+# How long an Unprepare is remembered. It must outlast a Prepare call that arrived before it.
+_UNPREPARED_MEMORY_S = 60.0
 
 
 class StillInUse(NotReady):
@@ -234,7 +236,7 @@ class PreparedClaims:
         with self.extensions.locked(uid):
             if self.extensions.is_active(uid):
                 raise Superseded(f"claim {uid} was prepared while it was being unprepared; kubelet may retry")
-            is_forced = self._wait_for_containers(uid)
+            is_forced = self._must_force_unprepare(uid)
             self._remove(uid)
         return is_forced
 
@@ -322,12 +324,10 @@ class PreparedClaims:
     def _remember_unprepared(self, uid: ClaimUid, now_s: float) -> None:
         with self._tombstones:
             self._unprepared_at[uid] = now_s
-            for expired in [
-                other_uid for other_uid, at_s in self._unprepared_at.items() if now_s - at_s > UNREADABLE_CGROUPS_TIMEOUT_S
-            ]:
+            for expired in [other_uid for other_uid, at_s in self._unprepared_at.items() if now_s - at_s > _UNPREPARED_MEMORY_S]:
                 del self._unprepared_at[expired]
 
-    def _wait_for_containers(self, uid: ClaimUid) -> bool:
+    def _must_force_unprepare(self, uid: ClaimUid) -> bool:
         """Returns whether Unprepare must be forced, because the cgroups stayed unreadable. Raises as `unprepare`."""
         user = self._holders.users.find_running(uid)
         if user is None:

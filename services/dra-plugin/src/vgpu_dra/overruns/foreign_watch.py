@@ -105,7 +105,9 @@ class ForeignStateWatch:
         ]
 
     async def _poll(self, gpus: Collection[Gpu]) -> None:
-        for poll in await self._workers.run(partial(self._measure, gpus)) if gpus else ():
+        if not gpus:
+            return
+        for poll in await self._workers.run(partial(self._measure, gpus)):
             history = self._histories[poll.usage.gpu.uuid]
             known = {finding.state.kind for finding in history.findings}
             for event in history.take_due(poll, now_s=time.monotonic(), now=datetime.now(UTC)):

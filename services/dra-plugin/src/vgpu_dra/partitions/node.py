@@ -225,11 +225,11 @@ class Node:
         return _without_links(str(self._agent.root) if path == host else path for path in self.rules.private_paths)
 
     def agent_path(self, host_path: str) -> str:
-        """Translates a path below the manager directory from the runtime's view to that of this process. Resolves links."""
+        """Deprecated: use `agent_paths`."""
         return self.agent_paths([host_path])[0]
 
     def agent_paths(self, host_paths: Iterable[str]) -> tuple[str, ...]:
-        """Applies `agent_path` to each path."""
+        """Translates paths below the manager directory from the runtime's view to that of this process. Resolves links."""
         agent, host = str(self._agent.root), str(self.rules.host.root)
         return _without_links(agent + path.removeprefix(host) for path in host_paths)
 

@@ -116,7 +116,8 @@ class BudgetValidator:
                 if (write := await self._write_of(review)) is None:
                     return ()
                 # The scheduler retries a rejected allocation within seconds.
-                for pause_s in self._pauses_s[:1] if write.observed.claim.is_allocated else self._pauses_s:
+                pauses_s = self._pauses_s[:1] if write.observed.claim.is_allocated else self._pauses_s
+                for pause_s in pauses_s:
                     await asyncio.sleep(pause_s)
                     verdict = await self._batches.verdict(review.namespace, write)
                     if verdict.is_final:

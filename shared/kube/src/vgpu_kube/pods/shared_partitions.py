@@ -135,7 +135,10 @@ def held_in_pod(who: object, request: RequestName, *, claim: object, holder: obj
 
 
 def joined_users(user: ConsumerPod, requests: Collection[RequestName], *, claim: object) -> Iterator[str]:
-    """Yields a message for each pair of concurrent containers whose requests a third one joins. It works only with NRI."""
+    """Yields a message for each pair of concurrent containers that get one partition although they share no request.
+
+    That happens if a third container uses a request of each. Such a pod works only with NRI.
+    """
     for component in _components(user.containers, requests):
         for a, b in _concurrent_pairs(component.containers, requests):
             if not edges(a, requests) & edges(b, requests):

@@ -24,7 +24,7 @@ _MAX_VALUES = 5
 
 
 def note_attributes(slices: Iterable[MutableDocument], found: defaultdict[str, set[str]]) -> Iterator[MutableDocument]:
-    """Yields the ResourceSlices, and adds the attribute values of our devices to `found`."""
+    """Deprecated, without a successor. Yields the ResourceSlices, and adds the attribute values of our devices to `found`."""
     for resource_slice in slices:
         if resource_slice["spec"].get("driver") == driver.NAME:
             for device in resource_slice["spec"].get("devices") or ():

@@ -152,7 +152,7 @@ def keep_volume_claim(claim: Document) -> Document:
 
 
 def keep_volume(volume: Document) -> Document:
-    """Reduces a PersistentVolume."""
+    """Returns the fields of a PersistentVolume that decide where its pod can run, such as its node affinity."""
     spec = _pick(volume["spec"], "nodeAffinity", "accessModes", "capacity", *_MATCHED)
     claim = _pick(fields.mapping(volume, "spec", "claimRef"), "namespace", "name", "uid")
     return {

@@ -184,13 +184,18 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.features.ui.latest": "Latest=DocumentCache State=EncodedDocument",
     "vgpu_kubectl.features.ui.reading": "Reading=PageReader",
     "vgpu_kubectl.features.ui.unclaimed": "note_names=record_names",
-    "vgpu_kubectl.features.ui.waiting": "note_claims=record_claims",
+    "vgpu_kubectl.features.ui.waiting": "note_claims=record_claims "
+    + _moved("vgpu_kubectl.features.deprecated.waiting", "explain_waiting note_unserved"),
     "vgpu_kubectl.features.why.advice": "Advice=RemovalAdvice plan_advice=plan_removal",
     "vgpu_kubectl.features.why.bound.termination": "Surroundings=NodeObstacles",
     "vgpu_kubectl.features.why.devices.dynamic_mig": "closing_taints=blocking_taints explain_all=explain_allocation_mode_all",
     "vgpu_kubectl.features.why.devices.words": "listed=vgpu_kubectl.output.lists:listed",
     "vgpu_kubectl.features.why.pending": "judge_pending=evaluate_pending",
-    "vgpu_kubectl.features.why.placement": "NOBODY=NO_HOLDERS",
+    "vgpu_kubectl.features.why.placement": "NOBODY=NO_HOLDERS "
+    + _moved("vgpu_kubectl.features.deprecated.placement", "by_node fit_together fits room"),
+    "vgpu_kubectl.features.why.shares": _moved(
+        "vgpu_kubectl.features.deprecated.shares", "explain_classic explain_requests explain_words"
+    ),
     "vgpu_kubectl.features.why.snapshot": "Holding=AllocatedClaim",
     "vgpu_kubectl.model.amounts": "shown_duration=format_duration shown_gib=format_gib shown_percent=format_percent "
     "shown_replicas=format_replicas",
@@ -207,7 +212,8 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.model.objects.plugin_resources": "implicit_claim=vgpu_kube.fields:extended_claim_status",
     "vgpu_kubectl.model.owners": "owner_of=vgpu_kube.fields:controller",
     "vgpu_kubectl.model.pod_parts": "Amount=GpuAmount Part=ContainerGpu claim_names=vgpu_kube.fields:claim_names",
-    "vgpu_kubectl.model.requests": "Classes=DeviceClassIndex OURS=DEFAULT_CLASSES",
+    "vgpu_kubectl.model.requests": "Classes=DeviceClassIndex OURS=DEFAULT_CLASSES "
+    + _moved("vgpu_kubectl.features.deprecated.waiting", "extended_requests"),
     "vgpu_kubectl.model.services": "NAMESPACE=vgpu_kubectl.model.objects.names:DEFAULT_NAMESPACE is_there=is_active",
     "vgpu_kubectl.model.source": "Description=PodDescription Source=GpuSource",
     "vgpu_kubectl.model.summary": "Group=GpuGroup",

@@ -14,7 +14,6 @@ from vgpu_kube.requests.kinds import classify
 from vgpu_kube.requests.topology import as_written
 from vgpu_kube.scheduling.claims import Claim, read_claim
 from vgpu_kube.scheduling.extended import classes_by_resource
-from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE, requested_whole_gpus
 from vgpu_state import driver
 
 _INSTALLED = {
@@ -78,7 +77,7 @@ DEFAULT_CLASSES = DeviceClassIndex(
 
 
 def read_classes(documents: Iterable[Document]) -> DeviceClassIndex:
-    """Returns the listed classes, or those that we install if there are none."""
+    """Deprecated: use `read_listed_classes`. Returns the listed classes, or those that we install if there are none."""
     classes = read_listed_classes(documents)
     return classes if classes.selectors else DEFAULT_CLASSES
 
@@ -112,12 +111,3 @@ def extended_claim(resource: str, count: int, classes: DeviceClassIndex) -> Clai
     """Returns the claim that the scheduler creates for an extended resource that a device class serves."""
     request = {"name": resource, "exactly": {"deviceClassName": classes.extended[resource], "count": count}}
     return parse_claim({"spec": {"devices": {"requests": [request]}}}, classes)
-
-
-def extended_requests(pod: Document, classes: DeviceClassIndex) -> tuple[tuple[RequestedDevices, ...], ...]:
-    """Deprecated: use `extended_claim`. The pod's request for `nvidia.com/gpu`, if a device class serves that resource."""
-    count, device_class = requested_whole_gpus(pod), classes.extended.get(WHOLE_GPU_RESOURCE)
-    if not count or device_class is None:
-        return ()
-    kind = classes.kinds[device_class]
-    return ((RequestedDevices(request=WHOLE_GPU_RESOURCE, device_class=device_class, kind=kind, count=count, is_distinct=True),),)

@@ -62,7 +62,9 @@ class Demands:
     def plan_demand(self, write: Write) -> Demand:
         """Returns the claims that must fit for this write. Raises NotReady if that depends on a claim of unknown size."""
         demand = self._plan_allocation(write) if write.observed.claim.is_allocated else self._plan_creation(write)
-        for charged in self.charged_claims if demand.claims else ():
+        if not demand.claims:
+            return demand
+        for charged in self.charged_claims:
             if charged.unknown and (charged.claim.is_allocated or not demand.is_charged):
                 charged.sized()
         return demand

@@ -113,7 +113,8 @@ class _Account:
 
     def add(self, claims: Iterable[ChargedClaim]) -> None:
         for claim in claims:
-            for taken in (self._charged, self._allocated) if claim.is_allocated else (self._charged,):
+            totals = (self._charged, self._allocated) if claim.is_allocated else (self._charged,)
+            for taken in totals:
                 taken[claim.name] = claim.amount.or_more(taken.get(claim.name, Amount()))
 
     def explain_excess(self, demand: Demand) -> tuple[str, ...]:

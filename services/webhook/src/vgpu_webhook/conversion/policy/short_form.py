@@ -129,7 +129,9 @@ def explain_whole_gpus(converted: Document) -> Iterator[str]:
 
 def explain_annotations(metadata: JsonObject, users: Sequence[GpuContainer]) -> Iterator[str]:
     """Warnings for the annotations that these containers ignore."""
-    for key, value in metadata.inner("annotations").doc.items() if users else ():
+    if not users:
+        return
+    for key, value in metadata.inner("annotations").doc.items():
         if key in PLACEMENT_ANNOTATIONS:
             yield f"annotation {key} does not apply to {MEMORY}; use a nodeSelector, or a claim: docs/use/claims.md"
         elif key.endswith(POLICY_ANNOTATION) and value == ComputePolicy.FIXED:

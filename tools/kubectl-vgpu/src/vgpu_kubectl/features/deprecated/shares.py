@@ -20,12 +20,14 @@ from vgpu_kube.requests.limits import (
 from vgpu_kubectl.features.deprecated.placement import by_node, fit_together, fits, room
 from vgpu_kubectl.model.cluster import Cluster, Gpu, GpuHolder
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE, requested_whole_gpus
-from vgpu_kubectl.model.requests import DeviceClassIndex
+from vgpu_kubectl.model.requests import DEFAULT_CLASSES, DeviceClassIndex
 
 _MAX_NAMED = 5
 
 
-def explain_requests(requests: Sequence[Sequence[RequestedDevices]], gpus: Sequence[Gpu], classes: DeviceClassIndex) -> list[str]:
+def explain_requests(
+    requests: Sequence[Sequence[RequestedDevices]], gpus: Sequence[Gpu], classes: DeviceClassIndex = DEFAULT_CLASSES
+) -> list[str]:
     """Returns a message for each request that no GPU can serve now, or one if each could be served alone. Empty if all fit."""
     requests = [[classified(asked, classes) for asked in request] for request in requests]
     sentences = [sentence for alternatives in requests for sentence in _explain_one(alternatives, gpus, classes)]
@@ -40,7 +42,7 @@ def explain_requests(requests: Sequence[Sequence[RequestedDevices]], gpus: Seque
     ]
 
 
-def explain_words(requests: Sequence[Sequence[RequestedDevices]], classes: DeviceClassIndex) -> list[str]:
+def explain_words(requests: Sequence[Sequence[RequestedDevices]], classes: DeviceClassIndex = DEFAULT_CLASSES) -> list[str]:
     """Explains what is wrong with the requests on any cluster, for a user who may not see the GPUs."""
     asked = [classified(alternative, classes) for request in requests for alternative in request]
     return [sentence for alternative in asked for sentence in (*_misspelt(alternative, classes), *explain_cores(alternative))]

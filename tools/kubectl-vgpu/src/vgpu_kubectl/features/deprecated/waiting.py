@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 
 from vgpu_kube.documents import Document
-from vgpu_kube.fields import claim_names
+from vgpu_kube.fields import allocation, claim_names
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_kubectl.features.deprecated.shares import classified, explain_classic, explain_requests
 from vgpu_kubectl.model.cluster import Cluster
-from vgpu_kubectl.model.documents import requested_whole_gpus
+from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE, requested_whole_gpus
 from vgpu_kubectl.model.events import container_problems, explain_known_messages, latest_warnings
-from vgpu_kubectl.model.requests import DeviceClassIndex, extended_requests, parse_requests
+from vgpu_kubectl.model.requests import DeviceClassIndex, parse_requests
 
 _Name = tuple[str, str]
 _Requests = tuple[tuple[RequestedDevices, ...], ...]
@@ -28,7 +28,7 @@ def explain_waiting(
 ) -> list[Document]:
     """Returns the pods that wait for a GPU, the oldest first, with their reasons. A pod without one is starting, and is omitted.
 
-    `pods` are those that are pending, and `events` the warnings about pods.
+    `pods` are those that are pending, and `events` the warnings about pods. Its successor is `explain_pending` of `ui.waiting`.
     """
     warnings: defaultdict[_Name, list[Document]] = defaultdict(list)
     for event in events:
@@ -47,6 +47,23 @@ def explain_waiting(
             reasons = [*lacking(requests), *([classic] if classic else ()), *reported, *explain_known_messages(reported)]
             waiting += [{"pod": name, "reasons": reasons}] if reasons else []
     return waiting
+
+
+def note_unserved(claims: Iterable[Document], found: dict[_Name, Document]) -> Iterator[Document]:
+    """Deprecated: use `record_claims`. Yields the claims unchanged, and records the unallocated ones in `found`."""
+    for claim in claims:
+        if not allocation(claim):
+            found[_name(claim)] = claim
+        yield claim
+
+
+def extended_requests(pod: Document, classes: DeviceClassIndex) -> tuple[tuple[RequestedDevices, ...], ...]:
+    """Deprecated: use `extended_claim`. The pod's request for `nvidia.com/gpu`, if a device class serves that resource."""
+    count, device_class = requested_whole_gpus(pod), classes.extended.get(WHOLE_GPU_RESOURCE)
+    if not count or device_class is None:
+        return ()
+    kind = classes.kinds[device_class]
+    return ((RequestedDevices(request=WHOLE_GPU_RESOURCE, device_class=device_class, kind=kind, count=count, is_distinct=True),),)
 
 
 def _requests(pod: Document, unserved: Mapping[_Name, Document], classes: DeviceClassIndex) -> _Requests:

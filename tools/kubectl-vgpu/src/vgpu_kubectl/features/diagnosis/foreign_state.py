@@ -23,7 +23,9 @@ def explain_foreign_state(container: Container) -> Iterator[str]:
     """Yields a message for each finding about the GPU of a container that runs, or has failed with an unknown error."""
     end = container.termination
     has_failed = not container.is_running and end.get("exitCode") and end.get("reason") != "OOMKilled"
-    for state in _at(container, container.last_ran_at) if container.is_running or has_failed else ():
+    if not (container.is_running or has_failed):
+        return
+    for state in _at(container, container.last_ran_at):
         lead = "may have failed because" if has_failed else "can fail because"
         yield f"container {container.name} {lead} {_describe(state)}; {_advise(container, state)}"
 

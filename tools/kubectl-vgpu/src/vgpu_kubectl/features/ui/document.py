@@ -39,7 +39,7 @@ def describe_page(cluster: Cluster, uses: Iterable[NodeUsage], budgets: Iterable
 
 
 def describe_cluster(cluster: Cluster, monitored: Container[str] = ()) -> list[MutableDocument]:
-    """Returns the nodes with their GPUs and the allocations on them.
+    """Deprecated: use `describe_page`. Returns the nodes with their GPUs and the allocations on them.
 
     For the `monitored` nodes, `cluster.gpus` includes the GPUs behind device-plugin resources.
     """

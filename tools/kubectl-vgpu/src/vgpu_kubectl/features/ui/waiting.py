@@ -20,7 +20,6 @@ from vgpu_kubectl.features.why.reports import explain_reported, quote
 from vgpu_kubectl.features.why.resources import NVIDIA
 from vgpu_kubectl.features.why.snapshot import Snapshot, full_name, read_pod
 from vgpu_kubectl.features.why.unknowns import unchecked_in_spec
-from vgpu_kubectl.model.cluster import Cluster
 from vgpu_kubectl.model.events import current_events, explain_known_messages, latest_warnings, scheduling_condition
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.model.requests import DeviceClassIndex, parse_requests
@@ -76,27 +75,6 @@ def explain_pending(  # noqa: PLR0913
                 reasons = [*explainer.explain(pod, own), *explain_known_messages(reported), *map(quote, reported)]
             entries += [{"pod": full_name(pod), "reasons": reasons}] if reasons else []
     return entries
-
-
-def note_unserved(claims: Iterable[Document], found: dict[Name, Document]) -> Iterator[Document]:
-    """Deprecated: use `record_claims`. Yields the claims unchanged, and records the unallocated ones in `found`."""
-    for claim in claims:
-        if not fields.allocation(claim):
-            found[_name(claim)] = claim
-        yield claim
-
-
-def explain_waiting(
-    pods: Iterable[Document],
-    events: Iterable[Document],
-    unserved: Mapping[Name, Document],
-    cluster: Cluster,
-    classes: DeviceClassIndex,
-) -> list[Document]:
-    """Deprecated: use `explain_pending`."""
-    from vgpu_kubectl.features.deprecated import waiting
-
-    return waiting.explain_waiting(pods, events, unserved, cluster, classes)
 
 
 def _requests_gpu(pod: Document, claims: Sequence[Document], classes: DeviceClassIndex) -> bool:

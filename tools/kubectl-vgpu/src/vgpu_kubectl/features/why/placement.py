@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from decimal import Decimal
 
@@ -11,14 +11,13 @@ from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
 from vgpu_kube.fields import claim_names
 from vgpu_kube.pods import short_form
-from vgpu_kube.requests.asked import Kind, RequestedDevices, common_kind
+from vgpu_kube.requests.asked import Kind, common_kind
 from vgpu_kube.scheduling.allocator import allocate
 from vgpu_kube.scheduling.capacity import ZERO
 from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import obstacle, selects_node
 from vgpu_kubectl.features.why.snapshot import Node, Snapshot, holders_of, read_pod
-from vgpu_kubectl.model.cluster import Gpu
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.model.requests import extended_claim, parse_claim
 from vgpu_state import driver
@@ -139,34 +138,6 @@ def allocations_on(node: Node, gone: Names = NO_HOLDERS) -> list[DeviceUse]:
 def free_amount(node: Node, resource: str, gone: Names = NO_HOLDERS) -> Decimal:
     used = sum(pod.requests.get(resource, ZERO) for pod in node.pods if pod.name not in gone)
     return max(node.allocatable.get(resource, ZERO) - used, ZERO)
-
-
-def by_node(gpus: Iterable[Gpu]) -> dict[str, list[Gpu]]:
-    """Deprecated: use `Snapshot.nodes`."""
-    from vgpu_kubectl.features.deprecated import placement
-
-    return placement.by_node(gpus)
-
-
-def fits(asked: RequestedDevices, gpu: Gpu) -> bool:
-    """Deprecated: use `Placement.fits_alone`."""
-    from vgpu_kubectl.features.deprecated import placement
-
-    return placement.fits(asked, gpu)
-
-
-def room(asked: RequestedDevices, gpus: Sequence[Gpu]) -> int:
-    """Deprecated: use `Placement.fits_alone`."""
-    from vgpu_kubectl.features.deprecated import placement
-
-    return placement.room(asked, gpus)
-
-
-def fit_together(requests: Sequence[Sequence[RequestedDevices]], gpus: Sequence[Gpu]) -> bool:
-    """Deprecated: use `Placement.allocate`."""
-    from vgpu_kubectl.features.deprecated import placement
-
-    return placement.fit_together(requests, gpus)
 
 
 def _short_form_owners(pod: Document, claims: Sequence[Document]) -> Iterator[str | None]:

@@ -10,7 +10,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from vgpu_kube.cel.matching import evaluate
-from vgpu_kube.documents import Document
 from vgpu_kube.quantity import shown_gib
 from vgpu_kube.requests.asked import CAPACITIES, Kind, RequestedDevices
 from vgpu_kube.requests.limits import WHOLE_PERCENT, RequestCeiling, explain_capacities, explain_too_large
@@ -25,9 +24,8 @@ from vgpu_kubectl.features.why.devices import admin, dynamic_mig
 from vgpu_kubectl.features.why.devices.words import shown_place as shown_place
 from vgpu_kubectl.features.why.placement import Placement, allocations_on
 from vgpu_kubectl.features.why.snapshot import Node
-from vgpu_kubectl.model.cluster import Cluster, Gpu
 from vgpu_kubectl.model.documents import format_taint
-from vgpu_kubectl.model.requests import DEFAULT_CLASSES, DeviceClassIndex
+from vgpu_kubectl.model.requests import DeviceClassIndex
 from vgpu_kubectl.model.usability import driver_fault_of
 from vgpu_kubectl.output.lists import listed as listed
 from vgpu_state import driver
@@ -122,29 +120,6 @@ def explain_selectors(asked: RequestedDevices, devices: Sequence[PoolDevice]) ->
         for selector in (asked.selectors if ours else ())
         for message in explain_selector(selector, values, largest_bytes=max(map(_memory_bytes, ours)))
     ]
-
-
-def explain_requests(
-    requests: Sequence[Sequence[RequestedDevices]], gpus: Sequence[Gpu], classes: DeviceClassIndex = DEFAULT_CLASSES
-) -> list[str]:
-    """Deprecated: use `explain_placement`."""
-    from vgpu_kubectl.features.deprecated import shares
-
-    return shares.explain_requests(requests, gpus, classes)
-
-
-def explain_words(requests: Sequence[Sequence[RequestedDevices]], classes: DeviceClassIndex = DEFAULT_CLASSES) -> list[str]:
-    """Deprecated: use `vgpu_kubectl.features.why.pending.evaluate_pending`."""
-    from vgpu_kubectl.features.deprecated import shares
-
-    return shares.explain_words(requests, classes)
-
-
-def explain_classic(pod: Document, cluster: Cluster) -> str | None:
-    """Deprecated: use `vgpu_kubectl.features.why.resources.explain_resources`."""
-    from vgpu_kubectl.features.deprecated import shares
-
-    return shares.explain_classic(pod, cluster)
 
 
 def _explain(request: Request, placement: Placement) -> list[str]:

@@ -20,7 +20,9 @@ UNLIMITED = Decimal("Infinity")
 
 
 class References:
-    """Follows the changes that watches report. `on_node_change` is called with a node whose limits for volumes have changed.
+    """The objects that pods refer to, such as their PersistentVolumeClaims and PodGroups, as watches report them.
+
+    `on_node_change` is called with a node whose limits for volumes have changed.
 
     `changed` has the namespaces and names of the PersistentVolumeClaims and PodGroups that have changed. The caller removes them.
     """

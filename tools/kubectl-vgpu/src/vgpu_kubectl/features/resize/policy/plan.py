@@ -91,6 +91,7 @@ def plan_reset(target: Target, *, gpu: int | None) -> Plan:
 
 
 def plan_attach(target: Target, free: FreeCapacity | None, *, gpu: int | None, size: Size) -> Plan:
+    """Deprecated: use `plan_attach_with_obstacles`."""
     return plan_attach_with_obstacles(target, free, (), gpu=gpu, size=size)
 
 

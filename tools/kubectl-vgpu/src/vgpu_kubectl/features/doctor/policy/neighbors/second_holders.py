@@ -38,7 +38,7 @@ class SecondHolderFinder:
         return any(stacks) or (not stacks and node in self._plugins)
 
     def conflicts_of(self, claim: Document) -> set[tuple[str, str]]:
-        """Returns the node and the other stack for the claim's GPUs that have one."""
+        """Returns the other GPU stacks that also hold one of the claim's GPUs, each as a node and the stack's name."""
         if all(result.get("adminAccess") for result in fields.allocation_results(claim)):
             return set()
         return {(place[0], stack) for place in allocated_gpus(claim) if (stack := self._other_stack(place))}
