@@ -13,6 +13,7 @@ from vgpu_device.kubelet.plugin_service import PluginService
 from vgpu_device.kubelet.resource_socket import ResourceSocket
 from vgpu_device.offer import ResourceAllocator
 from vgpu_testkit.kubelet.device_manager import DeviceManager
+from vgpu_testkit.virtual_time import VirtualTime
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
@@ -26,7 +27,7 @@ def _with_one_gpu(kubelet: DeviceManager) -> ResourceSocket:
     return ResourceSocket(GPU, service, devices, kubelet.directory)
 
 
-async def test_previous_socket_is_removed_after_another_registration(short_dir: Path) -> None:
+async def test_previous_socket_is_removed_after_another_registration(short_dir: Path, virtual_time: VirtualTime) -> None:
     """When the old instance exits, kubelet 1.36 also disconnects from the new one, whose socket still exists."""
     async with DeviceManager(short_dir, release="1.36").running() as kubelet, asyncio.TaskGroup() as running:
         old = running.create_task(_with_one_gpu(kubelet).serve())
@@ -37,7 +38,7 @@ async def test_previous_socket_is_removed_after_another_registration(short_dir: 
 
         old.cancel()
         await kubelet.until(lambda: kubelet.messages[GPU] == 3)
-        await asyncio.sleep(60)
+        await virtual_time.advance(60)
 
         assert list(kubelet.directory.glob("vgpu-*.sock")) == kubelet.endpoints(GPU) == [successor.path]
         assert kubelet.registrations == [GPU] * 3
