@@ -197,6 +197,21 @@ async def test_foreign_containers_start_and_stop_while_dra_plugin_is_hung(node: 
     assert await node.cri.list() == ()
 
 
+async def test_log_names_the_timeout_after_the_runtime_has_dropped_a_late_nri_plugin(node: VgpuNode) -> None:
+    async def drops() -> list[str]:
+        return [entry["reason"] for entry in node.stack.nri.entries() if entry["event"] == "runtime dropped nri-plugin"]
+
+    async def is_logged() -> bool:
+        return len(await drops()) > len(before)
+
+    pod, before = await node.run_pod(), await drops()
+    await _create_with_nri_hung(node, pod, ContainerSpec(name="foreign"))
+    await _bring_back(node)
+
+    await until(is_logged, "nri-plugin logs why it was disconnected")
+    assert "raise plugin_request_timeout" in (await drops())[-1]
+
+
 async def test_start_fails_while_dra_plugin_is_hung_and_the_next_attempt_runs(node: VgpuNode, tmp_path: Path) -> None:
     """The runtime would not wait longer, and an unvalidated container could run without limits."""
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))

@@ -24,6 +24,7 @@ from vgpu_simulator.node.manifests import Manifest
 from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.api.environment import cluster_environment
 from vgpu_testkit.api.server import ApiServer
+from vgpu_testkit.api.tls import check_outage_is_reported
 from vgpu_testkit.dra.bench import DRIVER, Container, DraBench, half_a_gpu
 from vgpu_testkit.zygote import timers
 
@@ -89,6 +90,12 @@ async def test_claim_is_rejected_if_the_api_server_is_unavailable_or_does_not_ha
     with pytest.raises(KubeletRefusal, match="API server unreachable"):
         await bench.prepare(HELD)
     await bench.unprepare(FREE)
+
+
+async def test_lost_api_server_is_reported_without_a_restart(bench: DraBench, tmp_path: Path) -> None:
+    bench.dra.environment["VGPU_CLAIMS_FROM"] = "api"
+
+    await check_outage_is_reported(bench.dra, tmp_path)
 
 
 async def test_nvml_hung_before_the_start_leaves_get_info_and_unprepare(bench: DraBench) -> None:
