@@ -7,8 +7,9 @@ consecutive modules share that installation. A module can override the fixture `
 * `processes`, to stop the services or change their options;
 * `with_gpu_setup`, for dynamic MIG, sharing settings, the device `admin` and NVIDIA's class names.
 
-A module that takes only `cluster` finds none of our services running. Each pytest process has its own cluster, so a test restores
-whatever it changes outside the default namespace.
+A module that takes only `cluster` finds none of our services running, and none of their policies. If it needs no kubelet, it
+overrides `running_cluster` to return `control_plane`. Consecutive modules of a pytest process share a cluster, so a test restores
+whatever it changes outside the default namespace. The cluster stops before a module that does not use it.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from vgpu_simulator.containerd.daemon import find_containerds
 from vgpu_simulator.crio.daemon import find_crio
 from vgpu_testkit.cluster.gpu_setup import deployed_with_gpu_setup
 from vgpu_testkit.cluster.vgpu import account
-from vgpu_testkit.cluster.vgpu.installation import SharedInstallation
+from vgpu_testkit.cluster.vgpu.installation import SharedCluster, SharedInstallation
 from vgpu_testkit.cluster.vgpu.pods import Namespace, opened
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed
 from vgpu_testkit.host.tmpfs import mounted_tmpfs
@@ -42,24 +43,22 @@ collect_ignore = ["test_preemption.py", "test_prefixed_capacity.py"] if _RELEASE
 if _RELEASE < "1.37":  # DeviceTaintRules are off by default
     collect_ignore.append("test_preemption_control.py")
 
-# With `--dist loadgroup`, each of the four processes runs one group in this order, so a module follows the same modules in every
-# run. The groups take about equally long. A module that discards the shared installation follows those that keep it.
-# test_manual_examples comes first: the policies that other modules leave reject the short form, because no webhook runs.
-# A module that starts a cluster of its own, such as test_crio, is in no group, and runs in a process that is free.
-# test_switching gets the first free process, because it waits twice for five minutes, in which the others can work.
+# With `--dist loadgroup`, a process runs a group's modules in this order, and then takes the next group. Long groups come first.
+# A group keeps modules together that share a cluster or an installation. One that discards the installation follows those that
+# keep it. A module in no group runs afterwards, in any process: list a new one only to save it an installation.
 _GROUPS = {
-    "device-plugin": "gpu_owners every_kind_of_pod device_plugin mps resize admission claim_consumers cluster health idle "
-    "slice_rules webhook_migration webhook_old_names_without_nodes webhook_warnings why_oracle mig_layouts "
-    "claim_protection webhook_neighbours "
-    "without_counters packing node_hints shares_pool helm_upgrade",
     "workloads": "vgpu podresources kubectl_vgpu monitor tenant_usage drain devices examples recipes documented_manifests "
     "short_form right_size requests double_allocation advice events other_stacks library removal without_nri doctor_outages "
-    "extension_admission webhook_claims webhook_old_names helm_platforms helm_openshift",
+    "webhook_old_names helm_platforms helm_openshift",
     "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods "
     "nvidia_claims dynamic_mig kubectl_mig sharing",
-    "processes": "manual_examples assignment_modes rolling vgpu_kills playground rollback upgrade token webhook_budgets "
-    "pool_modes restore startup_taint placeholders write_policies",
-    "switching": "switching",
+    "upgrades": "upgrade token webhook_budgets gpu_owners every_kind_of_pod device_plugin mps resize claim_consumers cluster "
+    "health idle webhook_old_names_without_nodes claim_protection webhook_neighbours shares_pool helm_upgrade",
+    "bystanders": "bystanders",
+    "switching": "switching",  # it waits twice for five minutes, in which the others can work
+    "control-plane": "admission slice_rules extension_admission webhook_claims webhook_warnings webhook_migration "
+    "manual_examples write_policies why_oracle mig_layouts packing placeholders",
+    "processes": "assignment_modes rolling vgpu_kills pool_modes restore startup_taint",
 }
 _GROUP_OF = {f"test_{module}": group for group, modules in _GROUPS.items() for module in modules.split()}
 
@@ -125,11 +124,22 @@ def make_cluster(containerd_program: Path, stack: ExitStack, **feature_gates: bo
     return Cluster(root, containerd=containerd_program, release=_RELEASE, feature_gates=feature_gates, kubelet_config=_KUBELET)
 
 
-def _start_cluster(runtime: Path, stack: ExitStack, **feature_gates: bool) -> Cluster:
+def _cluster_in_memory(runtime: Path, stack: ExitStack, **feature_gates: bool) -> Cluster:
     cluster = make_cluster(runtime, stack, **feature_gates)
     stack.enter_context(mounted_tmpfs(cluster.root))
     stack.callback(cluster.stop)
+    return cluster
+
+
+def _start_cluster(runtime: Path, stack: ExitStack, **feature_gates: bool) -> Cluster:
+    cluster = _cluster_in_memory(runtime, stack, **feature_gates)
     cluster.start()
+    return cluster
+
+
+def _start_control_plane(runtime: Path, stack: ExitStack) -> Cluster:
+    cluster = _cluster_in_memory(runtime, stack)
+    cluster.start_control_plane()
     return cluster
 
 
@@ -140,18 +150,47 @@ def cluster_with(containerd_program: Path) -> Callable[..., Cluster]:
 
 
 @pytest.fixture(scope="session")
-def running_cluster(containerd_program: Path, installations: dict[str, SharedInstallation]) -> Iterator[Cluster]:
-    """A cluster that lives as long as the run; tests use `cluster`, which has every component running."""
+def clusters(installations: dict[str, SharedInstallation]) -> Iterator[dict[str, SharedCluster]]:
+    """The shared clusters, by the fixture that uses each."""
+    by_fixture = {"with_node": SharedCluster(), "control_plane": SharedCluster()}
     with ExitStack() as stack:
-        cluster = _start_cluster(containerd_program, stack)
+        for shared_cluster in by_fixture.values():
+            stack.callback(shared_cluster.stop)
         for installation in installations.values():
             stack.callback(installation.remove)
-        yield cluster
+        yield by_fixture
+
+
+@pytest.fixture(scope="module")
+def with_node(
+    clusters: dict[str, SharedCluster], installations: dict[str, SharedInstallation], containerd_program: Path
+) -> Iterator[Cluster]:
+    """A cluster of one node. The next module reuses it, without the objects of `account.install`."""
+    running = clusters["with_node"].use(partial(_start_cluster, containerd_program))
+    yield running
+    if not any(installation.is_installed for installation in installations.values()):
+        account.uninstall(running)
+
+
+@pytest.fixture(scope="module")
+def control_plane(clusters: dict[str, SharedCluster], containerd_program: Path) -> Iterator[Cluster]:
+    """The same without a node: it has the API server, the controllers and the scheduler."""
+    running = clusters["control_plane"].use(partial(_start_control_plane, containerd_program))
+    yield running
+    account.uninstall(running)
+
+
+@pytest.fixture(scope="module")
+def running_cluster(with_node: Cluster) -> Cluster:
+    """The module's cluster. Tests use `cluster`, which has every component running."""
+    return with_node
 
 
 @pytest.fixture
-def cluster(running_cluster: Cluster) -> Cluster:
-    """A cluster of one node that is Ready, whatever the test before killed."""
+def cluster(running_cluster: Cluster, request: pytest.FixtureRequest) -> Cluster:
+    """The module's cluster. Its node, if it has one, is Ready, whatever the test before killed."""
+    if "control_plane" in request.fixturenames:
+        return running_cluster
     for name in running_cluster.components:
         if running_cluster.pid(name) is None:
             running_cluster.restart(name)
@@ -190,12 +229,16 @@ def installations(installation: SharedInstallation) -> dict[str, SharedInstallat
 
 
 @pytest.fixture(scope="module", autouse=True)
-def isolated_module(request: pytest.FixtureRequest, installations: dict[str, SharedInstallation]) -> Iterator[None]:
-    """Removes a shared installation before a module that does not use it, and after a module with a failure."""
+def isolated_module(
+    request: pytest.FixtureRequest, clusters: dict[str, SharedCluster], installations: dict[str, SharedInstallation]
+) -> Iterator[None]:
+    """Removes the shared installations and clusters that the module does not use, and each installation after a failure."""
     session, failures = request.session, request.session.testsfailed
     used = {name for item in session.items if item.path == request.path for name in getattr(item, "fixturenames", ())}
     for name in installations.keys() - used:
         installations[name].remove()
+    for name in clusters.keys() - used:
+        clusters[name].stop()
     yield
     if session.testsfailed > failures:
         for installation in installations.values():

@@ -102,6 +102,11 @@ _ALLOWED: dict[str, Object] = {
 
 
 @pytest.fixture(scope="module")
+def running_cluster(control_plane: Cluster) -> Cluster:
+    return control_plane
+
+
+@pytest.fixture(scope="module")
 def guarded(running_cluster: Cluster) -> Iterator[Cluster]:
     """The cluster with the policies in force."""
     files = [_COMPONENTS / name / "admission.yaml" for name in ("without-nri", "reserved-nvidia-runtime")]

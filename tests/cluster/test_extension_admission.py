@@ -31,6 +31,11 @@ _RULES = [
 ]
 
 
+@pytest.fixture(scope="module")
+def running_cluster(control_plane: Cluster) -> Cluster:
+    return control_plane
+
+
 @pytest.fixture(scope="module", autouse=True)
 def tenant(running_cluster: Cluster) -> Iterator[None]:
     """The webhook, a namespace with a budget of 10Gi, and a user who may patch only the pod notebook."""

@@ -6,6 +6,7 @@ import subprocess
 from functools import partial
 from pathlib import Path
 
+import pytest
 import yaml
 
 from vgpu_simulator.cluster.kubernetes import Cluster
@@ -14,6 +15,11 @@ from vgpu_testkit.examples import Kind, examples
 
 _PRIORITY_CLASSES = "/apis/scheduling.k8s.io/v1/priorityclasses"
 _ADMIN_ACCESS = "resource.kubernetes.io/admin-access"
+
+
+@pytest.fixture(scope="module")
+def running_cluster(control_plane: Cluster) -> Cluster:
+    return control_plane
 
 
 def test_every_manifest_of_the_manual_passes_a_server_side_dry_run(cluster: Cluster, tmp_path: Path, request) -> None:

@@ -79,6 +79,11 @@ def _profile(name: str, count: int = 1) -> Object:
     return request("mig-manager", f"{ATTRIBUTES}.profile == '{name}'", count=count)
 
 
+@pytest.fixture(scope="module")
+def running_cluster(control_plane: Cluster) -> Cluster:
+    return control_plane
+
+
 @pytest.fixture
 def nodes(cluster: Cluster) -> Iterator[_Nodes]:
     account.install(cluster)

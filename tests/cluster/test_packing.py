@@ -27,6 +27,11 @@ _SPREAD = {"manager.nvidia.com/gpu-policy": "spread"}
 _LABEL, _POLICY = "manager.nvidia.com/packing", "manager.nvidia.com/node-policy"
 
 
+@pytest.fixture(scope="module")
+def running_cluster(control_plane: Cluster) -> Cluster:
+    return control_plane
+
+
 @pytest.fixture(scope="module", autouse=True)
 def shipped_entries(running_cluster: Cluster) -> Iterator[list[Object]]:
     """The tests make these entries fail closed. Otherwise a timeout on a busy machine would leave a pod unsteered."""

@@ -28,6 +28,11 @@ _MANUAL = (Path(__file__).parents[2] / "docs/operate/autoscaling.md").read_text(
 _SIZE = "--autoscaled-gpu-memory=80Gi"
 
 
+@pytest.fixture(scope="module")
+def running_cluster(control_plane):
+    return control_plane
+
+
 @pytest.fixture(scope="module", autouse=True)
 def component(running_cluster):
     with controller.installed(running_cluster):

@@ -8,6 +8,8 @@ from collections.abc import Callable
 from http import HTTPStatus
 from typing import Any
 
+import pytest
+
 from vgpu_dra.slices.policy.features import Features
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
@@ -111,6 +113,11 @@ _ILLEGAL: dict[str, Object] = {
     "a maximum above the value": _with(lambda d: _policy(d)["validRange"].update(max="81Gi")),
     "a default above the maximum": _with(lambda d: _policy(d)["validRange"].update(max="40Gi")),
 }
+
+
+@pytest.fixture(scope="module")
+def running_cluster(control_plane: Cluster) -> Cluster:
+    return control_plane
 
 
 def test_the_stand_in_rejects_what_a_real_api_server_rejects(cluster: Cluster) -> None:

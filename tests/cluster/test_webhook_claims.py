@@ -21,6 +21,11 @@ _OURS = "device.attributes['manager.nvidia.com']"
 _MEMORY = "device.capacity['manager.nvidia.com'].memory"
 
 
+@pytest.fixture(scope="module")
+def running_cluster(control_plane: Cluster) -> Cluster:
+    return control_plane
+
+
 @pytest.fixture(scope="module", autouse=True)
 def asked(running_cluster: Cluster) -> Iterator[None]:
     """The webhook, with a node with two H100, one with an L4, and a class of shares that the cluster's administrator has made."""

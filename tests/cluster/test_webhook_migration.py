@@ -29,11 +29,18 @@ _MUTATING = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations
 
 def _documented_overlay(cluster: Cluster, folder: Path) -> dict[str, Object]:
     """The objects of an overlay with the manual's settings, by kind, without those of the short form."""
-    (example,) = re.findall(r"^```yaml\n(.*?)^```", (_ROOT / "docs/migrate/legacy-names.md").read_text(), re.M | re.S)
+    (example,) = re.findall(
+        r"^```yaml\n(components:\n.*?)^```", (_ROOT / "docs/migrate/legacy-names.md").read_text(), re.M | re.S
+    )
     text = f"resources: [vgpu/overlays/production]\n{example}"
     (folder / "kustomization.yaml").write_text(re.sub(r"\bvgpu/", f"{os.path.relpath(_ROOT, folder)}/deploy/kustomize/", text))
     objects = yaml.safe_load_all(kubectl(cluster, "kustomize", str(folder)))
     return {manifest["kind"]: manifest for manifest in objects if manifest["metadata"]["name"] != "vgpu-manager-limits"}
+
+
+@pytest.fixture(scope="module")
+def running_cluster(control_plane: Cluster) -> Cluster:
+    return control_plane
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -20,6 +20,11 @@ from vgpu_testkit.webhook.slices import gpu, slice_of
 _CLASSES, _SLICES = f"{RESOURCES}/deviceclasses", f"{RESOURCES}/resourceslices"
 
 
+@pytest.fixture(scope="module")
+def running_cluster(control_plane: Cluster) -> Cluster:
+    return control_plane
+
+
 @pytest.fixture(scope="module", autouse=True)
 def asked(running_cluster: Cluster) -> Iterator[None]:
     """The webhook of a cluster with one GPU, whose autoscaler can bring larger ones."""

@@ -139,6 +139,11 @@ def _was_tried(pod: Object) -> bool:
 
 
 @pytest.fixture(scope="module")
+def running_cluster(control_plane: Cluster) -> Cluster:
+    return control_plane
+
+
+@pytest.fixture(scope="module")
 def prepared(running_cluster: Cluster) -> Iterator[None]:
     api, path = running_cluster.api, f"/api/v1/namespaces/{_NAME}"
     account.install(running_cluster)

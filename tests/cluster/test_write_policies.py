@@ -35,13 +35,18 @@ _GIB = 1 << 30
 
 
 @pytest.fixture(scope="module")
+def running_cluster(control_plane: Cluster) -> Cluster:
+    return control_plane
+
+
+@pytest.fixture(scope="module")
 def chart() -> dict[str, Object]:
     return template(enabled("device-plugin", "gpu-hotplug", "packing", "node-hints"), namespace=_NAMESPACE)
 
 
 @pytest.fixture(scope="module")
 def policies(running_cluster: Cluster, chart: dict[str, Object], tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[str]]:
-    """Applies the accounts, their permissions and their policies. Other modules may have left the policies of base."""
+    """Applies the accounts, their permissions and their policies."""
     objects = [
         manifest
         for manifest in chart.values()

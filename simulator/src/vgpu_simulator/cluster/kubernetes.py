@@ -28,6 +28,8 @@ from vgpu_simulator.cluster.programs import DEFAULT_RELEASE, find_programs
 from vgpu_simulator.containerd.process import RuntimeProcess
 
 CONTAINERD = "containerd"
+_API_SERVER = "kube-apiserver"
+_CONTROLLERS = ("kube-controller-manager", "kube-scheduler")
 _READY_S = 60.0
 
 
@@ -148,11 +150,17 @@ class Cluster:
 
     def start(self) -> None:
         """Starts everything on what the folder holds; returns when the node is Ready and pods can be created."""
-        try:
-            self._start()
-        except BaseException:
-            self.stop()
-            raise
+        with self._stopped_on_failure():
+            self._launch_api_server()
+            self.containerd.start()  # in the seconds in which the API server gets ready
+            self._start_clients(*_CONTROLLERS, KUBELET)
+            self.wait_node_ready()
+
+    def start_control_plane(self) -> None:
+        """Starts everything except the runtime and kubelet, so the cluster has no node. Returns when pods can be created."""
+        with self._stopped_on_failure():
+            self._launch_api_server()
+            self._start_clients(*_CONTROLLERS)
 
     def stop(self) -> None:
         """Ends everything, pods included, at once: processes, namespaces, mounts, cgroups. What lies in the folder stays.
@@ -243,21 +251,27 @@ class Cluster:
     def _make_machine(self, settings: Settings, *, ports: Iterable[int] = ()) -> Machine:
         return Machine(settings, containerd=self._containerd_program, options=self._containerd_options, ports=ports)
 
-    def _start(self) -> None:
+    @contextmanager
+    def _stopped_on_failure(self) -> Iterator[None]:
+        try:
+            yield
+        except BaseException:
+            self.stop()
+            raise
+
+    def _launch_api_server(self) -> None:
         self.machine.open()
         self._configure()
-        etcd, api_server, *others = self._processes.values()
-        etcd.launch()
-        etcd.wait_healthy()
-        api_server.launch()
-        # Seconds in which the API server gets ready.
-        self.containerd.start()
-        api_server.wait_healthy()
-        for process in others:
-            process.launch()
-        for process in others:
-            process.wait_healthy()
-        self.wait_node_ready()
+        self.restart("etcd")
+        self._processes[_API_SERVER].launch()
+
+    def _start_clients(self, *names: str) -> None:
+        """Starts these components as soon as the API server is ready."""
+        self._processes[_API_SERVER].wait_healthy()
+        for name in names:
+            self._processes[name].launch()
+        for name in names:
+            self._processes[name].wait_healthy()
         # No pod is admitted to a namespace before it has this.
         self.api.wait_for("/api/v1/namespaces/default/serviceaccounts/default", lambda _: True)
 
@@ -265,7 +279,7 @@ class Cluster:
         certificates = self._settings.certificates
         certificates.make(config.identities(self._settings))
         inside = f"https://127.0.0.1:{API_PORT}"
-        for name in ("kubelet", "kube-controller-manager", "kube-scheduler"):
+        for name in (KUBELET, *_CONTROLLERS):
             self._settings.kubeconfig(name).write_text(config.kubeconfig(certificates, name, inside))
         self.inner_kubeconfig.write_text(config.kubeconfig(certificates, "admin", inside))
         self.admin_kubeconfig.write_text(config.kubeconfig(certificates, "admin", self.server))

@@ -12,7 +12,9 @@ import yaml
 
 from vgpu_simulator.cluster.api import Api, ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
-from vgpu_testkit.cluster.pods import script_pod
+from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.pods import PODS, script_pod
+from vgpu_testkit.cluster.users import denial
 
 NAMESPACE = "vgpu-manager"
 RESOURCES = "/apis/resource.k8s.io/v1"
@@ -32,15 +34,27 @@ _COLLECTIONS = {
     "ValidatingAdmissionPolicy": f"{_ADMISSION}/validatingadmissionpolicies",
     "ValidatingAdmissionPolicyBinding": f"{_ADMISSION}/validatingadmissionpolicybindings",
 }
+# The policy for the short form is the last of all, and `uninstall` waits for that one.
+_BASE = tuple(f"base/{name}.yaml" for name in ("rbac", "deviceclasses", "admission", "claims", "extensions", "requests"))
+_TOKEN_POD = "owner-of-the-token"
 _TOKEN_S = 24 * 3600
 
 
 def install(cluster: Cluster) -> None:
-    """Creates what base has beside the DaemonSet. Bears repetition: an earlier module of tests may have done it."""
-    of_base = [f"base/{name}.yaml" for name in ("rbac", "admission", "requests", "claims", "extensions", "deviceclasses")]
-    for file in ("namespace/namespace.yaml", *of_base):
-        for document in yaml.safe_load_all((_DEPLOY / file).read_text()):
-            _create(cluster, document)
+    """Creates what base has beside the DaemonSet. It is idempotent."""
+    for document in _read("namespace/namespace.yaml", *_BASE):
+        _create(cluster, document)
+
+
+def uninstall(cluster: Cluster) -> None:
+    """Deletes what `install` and `token_of_pod` have created, except the namespace. Returns when the policies no longer apply."""
+    api = cluster.api
+    api.delete(f"{_COLLECTIONS['Pod']}/{_TOKEN_POD}")
+    for document in _read(*_BASE):
+        api.delete(f"{_COLLECTIONS[document['kind']]}/{document['metadata']['name']}")
+    unconverted = script_pod("true")
+    unconverted["spec"]["containers"][0]["resources"] = {"limits": {"manager.nvidia.com/memory": "1Gi"}}
+    wait_until(lambda: "vgpu-manager-short-form" not in denial(api, "POST", PODS, unconverted), "the policies no longer apply")
 
 
 def token(cluster: Cluster, **spec: object) -> str:
@@ -55,7 +69,7 @@ def token_of_pod(cluster: Cluster) -> str:
     """The token that a pod of the DaemonSet has on the cluster's node."""
     # Good for as long as the pod exists. The pod itself need not run.
     pod = script_pod("true")
-    pod["metadata"]["name"] = "owner-of-the-token"
+    pod["metadata"]["name"] = _TOKEN_POD
     pod["spec"] |= {"nodeName": cluster.node_name, "serviceAccountName": "vgpu-manager"}
     _create(cluster, pod)
     return token(cluster, boundObjectRef={"apiVersion": "v1", "kind": "Pod", "name": pod["metadata"]["name"]})
@@ -81,6 +95,10 @@ def eager_claims(cluster: Cluster) -> Iterator[None]:
         yield
     finally:
         cluster.api.patch(_ROLE, {"rules": rules})
+
+
+def _read(*files: str) -> list[Object]:
+    return [document for file in files for document in yaml.load_all((_DEPLOY / file).read_text(), yaml.CSafeLoader)]
 
 
 def _create(cluster: Cluster, document: Object) -> None:

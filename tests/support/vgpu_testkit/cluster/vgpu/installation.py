@@ -1,4 +1,4 @@
-"""One installation of the product that consecutive test modules share."""
+"""A cluster and an installation of the product that consecutive test modules share."""
 
 from __future__ import annotations
 
@@ -14,6 +14,25 @@ from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 _Deploy = Callable[[Cluster, Path, Path], AbstractContextManager[VgpuCluster]]
 
 
+class SharedCluster:
+    """Starts a cluster at the first `use`, and keeps it until `stop`."""
+
+    def __init__(self) -> None:
+        self._stack = ExitStack()
+        self._running: Cluster | None = None
+
+    def use(self, start: Callable[[ExitStack], Cluster]) -> Cluster:
+        """Returns the running cluster. If there is none, `start` starts one that stops with the given stack."""
+        if self._running is None:
+            self._running = start(self._stack)
+        return self._running
+
+    def stop(self) -> None:
+        """Removes the cluster, if it runs."""
+        self._running = None
+        self._stack.close()
+
+
 class SharedInstallation:
     """Installs a kustomization at the first `use`, and keeps it until `remove`."""
 
@@ -22,6 +41,10 @@ class SharedInstallation:
         self._kustomization = kustomization
         self._stack = ExitStack()
         self._running: VgpuCluster | None = None
+
+    @property
+    def is_installed(self) -> bool:
+        return self._running is not None
 
     @contextmanager
     def use(self, cluster: Cluster, native: Path) -> Iterator[VgpuCluster]:
