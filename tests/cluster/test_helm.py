@@ -75,7 +75,14 @@ def notes(running_cluster: Cluster, workloads: Namespace) -> Iterator[str]:
         kubectl(cluster, "delete", "--ignore-not-found", "-f", EXISTING)
 
 
-@pytest.mark.usefixtures("workloads")
+@pytest.fixture
+def labelled(cluster: Cluster) -> Iterator[None]:
+    """Dry runs need neither GPUs nor images. `workloads` would also expect a running driver at its end."""
+    with releases.labelled_node(cluster):
+        yield
+
+
+@pytest.mark.usefixtures("labelled")
 def test_an_installation_that_cannot_work_names_what_to_set(cluster: Cluster) -> None:
     node = cluster.node_name
     with pytest.raises(HelmFailed, match="the RuntimeClass absent does not exist: on a managed cluster, set platform=eks"):

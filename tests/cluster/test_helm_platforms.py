@@ -19,7 +19,7 @@ from vgpu_simulator.cluster.vgpu.rollout import KubectlFailed, import_images, ku
 from vgpu_simulator.polling import wait_until
 from vgpu_state import __version__
 from vgpu_testkit.cluster import cert_manager
-from vgpu_testkit.cluster.vgpu import deployment, releases
+from vgpu_testkit.cluster.vgpu import releases
 from vgpu_testkit.cluster.vgpu.releases import ENFORCE, NAMESPACE, UNINSTALL_WARNING, Release
 from vgpu_testkit.cluster.vgpu.webhook import validates_claims
 from vgpu_testkit.compatibility import commits
@@ -37,7 +37,6 @@ EVERY_WEBHOOK = "--set=components.old-names=true,components.packing=true"
 @pytest.fixture(scope="module", autouse=True)
 def empty_cluster(running_cluster: Cluster, native: Path) -> Iterator[None]:
     """The node has the images, and the namespace exists."""
-    deployment.uninstall(running_cluster)  # Helm does not adopt the RBAC objects and DeviceClasses that other modules leave
     import_images(running_cluster.machine, native)
     kubectl(running_cluster, "create", "namespace", NAMESPACE)
     yield

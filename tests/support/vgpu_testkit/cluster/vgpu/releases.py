@@ -64,12 +64,8 @@ class Release:
 @contextmanager
 def uninstalled_node(cluster: Cluster, native: Path) -> Iterator[Namespace]:
     """The default namespace, on a labelled GPU node without the driver. The release is removed afterwards."""
-    deployment.uninstall(cluster)  # Helm does not adopt the RBAC objects and DeviceClasses that other modules leave
-    runtime_class = str(PLAYGROUND / "runtime-class.yaml")
-    with deployment.gpu_node(cluster, native) as node:
+    with deployment.gpu_node(cluster, native) as node, labelled_node(cluster):
         vgpu_node.import_demo_image(cluster.containerd, native, node.root / "image.tar")
-        kubectl(cluster, "apply", "-f", runtime_class)
-        kubectl(cluster, "label", "--overwrite", "node", cluster.node_name, LABEL)
         namespace = Namespace(vgpu=VgpuCluster(cluster=cluster, stack=pod_stack(cluster, node)))
         try:
             yield namespace
@@ -77,8 +73,19 @@ def uninstalled_node(cluster: Cluster, native: Path) -> Iterator[Namespace]:
         finally:
             Release(cluster).uninstall()
             kubectl(cluster, "delete", "namespace", NAMESPACE, "--ignore-not-found")
-            kubectl(cluster, "delete", "-f", runtime_class)
-            kubectl(cluster, "label", "node", cluster.node_name, LABEL.replace("=true", "-"))
+
+
+@contextmanager
+def labelled_node(cluster: Cluster) -> Iterator[None]:
+    """In the block, the node has our label, and the RuntimeClass nvidia exists."""
+    runtime_class = str(PLAYGROUND / "runtime-class.yaml")
+    kubectl(cluster, "apply", "-f", runtime_class)
+    kubectl(cluster, "label", "--overwrite", "node", cluster.node_name, LABEL)
+    try:
+        yield
+    finally:
+        kubectl(cluster, "delete", "-f", runtime_class)
+        kubectl(cluster, "label", "node", cluster.node_name, LABEL.replace("=true", "-"))
 
 
 def tag_images(machine: Machine) -> None:
