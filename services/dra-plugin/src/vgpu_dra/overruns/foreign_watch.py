@@ -13,7 +13,7 @@ import structlog
 from vgpu_daemon.workers import Workers
 from vgpu_dra.events.recorder import Recorder
 from vgpu_dra.overruns.policy import shares
-from vgpu_dra.overruns.policy.foreign_state import Finding, GpuHistory, Poll
+from vgpu_dra.overruns.policy.foreign_state import ForeignFinding, GpuHistory, Poll
 from vgpu_dra.overruns.policy.shares import NodeLimits, Sample
 from vgpu_dra.overruns.sampler import Sampler, read_claims
 from vgpu_dra.partitions.node import Node
@@ -83,7 +83,7 @@ class ForeignStateWatch:
         self._histories = {gpu.uuid: self._histories.get(gpu.uuid) or GpuHistory() for gpu in gpus}
         await self._poll(gpus)
 
-    def _findings(self) -> list[Finding]:
+    def _findings(self) -> list[ForeignFinding]:
         return [finding for history in list(self._histories.values()) for finding in history.findings]
 
     def _watched_gpus(self) -> list[Gpu]:

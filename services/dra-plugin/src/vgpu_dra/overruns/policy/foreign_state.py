@@ -30,7 +30,7 @@ class Poll:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Finding:
+class ForeignFinding:
     """Foreign state. `is_harmful`: the GPU's current shares cannot all work. Otherwise only later ones are at risk."""
 
     state: ForeignState
@@ -41,7 +41,7 @@ class Finding:
 class GpuHistory:
     """What is remembered of one GPU between polls. `findings` are the confirmed ones of the last poll."""
 
-    findings: list[Finding] = field(default_factory=list)
+    findings: list[ForeignFinding] = field(default_factory=list)
     _polls_by_kind: dict[str, int] = field(default_factory=dict)
     _leaked_bytes: int = 0
     _reported: dict[tuple[PodRef, str], tuple[ForeignState, float]] = field(default_factory=dict)  # by pod and kind
@@ -61,13 +61,13 @@ class GpuHistory:
         ends = list(self._take_ends(harmful, pods, now))
         return [*ends, *(event for key, state in harmful.items() if (event := self._take_warning(key, state, now_s)))]
 
-    def _find(self, poll: Poll) -> Iterator[Finding]:
+    def _find(self, poll: Poll) -> Iterator[ForeignFinding]:
         usage = poll.usage
         if poll.compute_mode:
-            yield Finding(state=ForeignState(gpu_uuid=usage.gpu.uuid, compute_mode=poll.compute_mode), is_harmful=True)
+            yield ForeignFinding(state=ForeignState(gpu_uuid=usage.gpu.uuid, compute_mode=poll.compute_mode), is_harmful=True)
         if usage.is_certain and (memory_bytes := self._foreign_bytes(poll)) > poll.held_back_bytes + TOLERANCE_BYTES:
             state = ForeignState(gpu_uuid=usage.gpu.uuid, memory_bytes=memory_bytes)
-            yield Finding(state=state, is_harmful=bool(usage.shares) and memory_bytes > usage.unallocated_bytes)
+            yield ForeignFinding(state=state, is_harmful=bool(usage.shares) and memory_bytes > usage.unallocated_bytes)
 
     def _foreign_bytes(self, poll: Poll) -> int:
         """Returns the memory of processes without a share, and that of no process.
