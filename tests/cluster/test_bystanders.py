@@ -98,6 +98,8 @@ def test_they_do_not_notice_that_the_webhook_is_down_but_a_share_does(installed:
 def test_doctor_finds_no_fault_on_the_mixed_cluster(installed: Site) -> None:
     wait_for_doctor(installed.cluster, "the enforcement library is build", is_good=True)
 
+    assert "default/first" in paste(installed.cluster, manual.step_with(SETUP, "kubectl vgpu doctor"))
+
 
 def test_a_share_keeps_running_and_another_starts_after_an_upgrade_with_a_wrong_driver_root(installed: Site) -> None:
     site, cluster = installed, installed.cluster
@@ -146,10 +148,12 @@ def test_a_workload_with_a_share_keeps_running_when_the_driver_leaves(installed:
 
     paste(cluster, manual.step_with(UNINSTALL, "kubectl set resources"))
     kubectl(cluster, "rollout", "status", "deployment/inference", "--timeout=120s")
-    kubectl(cluster, "delete", "pod", "first")
+    first_share = manual.step_with(SETUP, "kubectl delete pod first")
+    assert paste(cluster, first_share).splitlines()[1:3] == list(first_share.shown) == ["memory.total [MiB]", "4096 MiB"]
+    paste(cluster, manual.step_with(UNINSTALL, "kubectl delete -f examples"))
     wait_until(lambda: not kubectl(cluster, "get", "resourceclaims", "-A", "-o", "name"), "no claim is left", timeout_s=120)
     assert _listed(paste(cluster, listing)) == []
-    paste(cluster, uninstall)
+    assert 'release "vgpu" uninstalled' in paste(cluster, uninstall)
     paste(cluster, manual.step_with(UNINSTALL, "kubectl delete resourceclaimtemplates"))
 
     assert kubectl(cluster, "get", "resourceclaimtemplates,deviceclasses", "-A", "-o", "name") == ""

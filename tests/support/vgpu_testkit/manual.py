@@ -71,7 +71,7 @@ NOT_RUN = {
         _SWITCH,
     ),
     "kubectl label namespace team-c manager.nvidia.com/gpu-memory-budget=0": _HELM,
-    "kubectl vgpu doctor": "test_helm.py runs it, within the test process",
+    "kubectl vgpu doctor": _BYSTANDERS,
     **dict.fromkeys(
         (
             "kubectl wait pod/first --for=condition=Ready --timeout=5m",

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import shlex
 import subprocess
+import sys
+from pathlib import Path
 
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import PLAYGROUND
@@ -55,7 +57,8 @@ def _run(cluster: Cluster, script: str) -> str:
         helm=shlex.quote(helm.find_helm(4)),
         values=shlex.join(VALUES),
     )
-    environment = {**os.environ, "KUBECONFIG": str(cluster.admin_kubeconfig)}
+    path = f"{cluster.kubectl.parent}:{os.environ['PATH']}:{Path(sys.executable).parent}"  # the last has kubectl-vgpu
+    environment = {**os.environ, "PATH": path, "KUBECONFIG": str(cluster.admin_kubeconfig)}
     command = ["bash", "-c", functions + script]
     done = subprocess.run(command, cwd=PLAYGROUND.parent, env=environment, capture_output=True, text=True, check=False)
     if done.returncode != 0:
