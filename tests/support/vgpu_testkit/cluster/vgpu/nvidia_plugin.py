@@ -34,7 +34,7 @@ from vgpu_testkit.nvidia import parts
 
 GPU = "nvidia.com/gpu"
 OTHER_NODE = "node-b"
-_DAEMON_SETS = "/apis/apps/v1/namespaces/kube-system/daemonsets"
+DAEMON_SETS = "/apis/apps/v1/namespaces/kube-system/daemonsets"
 _C_LIBRARY = ("/lib64/ld-linux-x86-64.so.2", "/lib/x86_64-linux-gnu/libc.so.6")
 _SAMPLE_S = 0.5
 
@@ -153,6 +153,21 @@ def site_with_new_pool(start_cluster: Callable[[ExitStack], Cluster], native: Pa
         yield site
 
 
+def write_plugin_image(archive: Path, config: Object) -> Object:
+    """Writes an image of the plugin with this configuration file. Returns NVIDIA's static manifest, which runs it."""
+    daemon_set: Object = yaml.safe_load((parts.device_plugin_dir() / "nvidia-device-plugin.yml").read_text())
+    pod = daemon_set["spec"]["template"]["spec"]
+    (container,) = pod["containers"]
+    files = {path: Path(path) for path in _C_LIBRARY} | {"/bin/plugin": parts.device_plugin_dir() / "nvidia-device-plugin"}
+    image.write_image(archive, name=container["image"], files=files | {"/etc/plugin.json": json.dumps(config).encode()})
+    container["command"] = ["/bin/plugin", "--config-file=/etc/plugin.json"]
+    # On a real node, NVIDIA's container runtime adds NVML.
+    container["env"] = [{"name": "LD_LIBRARY_PATH", "value": "/driver"}]
+    container["volumeMounts"].append({"name": "driver", "mountPath": "/driver", "readOnly": True})
+    pod["volumes"].append({"name": "driver", "hostPath": {"path": "/usr/lib64"}})
+    return daemon_set
+
+
 @contextmanager
 def _gpu_cluster(start_cluster: Callable[[ExitStack], Cluster], native: Path, *more_nodes: str) -> Iterator[Site]:
     with ExitStack() as stack:
@@ -180,20 +195,12 @@ def _import_images(site: Site, native: Path) -> None:
 
 def _install_plugin(cluster: Cluster, machines: list[Machine]) -> None:
     """Applies NVIDIA's static manifest, and returns when each node advertises eight GPUs."""
-    daemon_set = yaml.safe_load((parts.device_plugin_dir() / "nvidia-device-plugin.yml").read_text())
-    pod = daemon_set["spec"]["template"]["spec"]
-    (container,) = pod["containers"]
-    files = {path: Path(path) for path in _C_LIBRARY} | {"/bin/plugin": parts.device_plugin_dir() / "nvidia-device-plugin"}
     archive = cluster.root / "nvidia-plugin.tar"
-    image.write_image(archive, name=container["image"], files=files)
+    daemon_set = write_plugin_image(archive, {"version": "v1"})
     for machine in machines:
         machine.containerd.import_image(archive)
     archive.unlink()
-    # On a real node, NVIDIA's container runtime adds NVML.
-    container |= {"command": ["/bin/plugin"], "env": [{"name": "LD_LIBRARY_PATH", "value": "/driver"}]}
-    container["volumeMounts"].append({"name": "driver", "mountPath": "/driver", "readOnly": True})
-    pod["volumes"].append({"name": "driver", "hostPath": {"path": "/usr/lib64"}})
-    cluster.api.create(_DAEMON_SETS, daemon_set)
+    cluster.api.create(DAEMON_SETS, daemon_set)
     for machine in machines:
         wait_allocatable(cluster, machine.settings.node_name, "8")
 
