@@ -95,11 +95,12 @@ def test_time_sliced_node_runs_shares_from_a_release_and_gets_its_plugin_back(re
     cluster = node.cluster
     with _undisturbed(node, "dns"):
         node.paste(RUNTIME_CLASS)
-        _start_time_sliced_workloads(node)
         _import(node, released / FIRST)
+    # Before the plugin starts: a restart of kubelet sets its capacity to 0 for a moment, which would end the page's wait.
     _start_image_collection(node)
 
     with _undisturbed(node, "dns"), builds.upstream_registry(released, cluster.command_prefix):
+        _start_time_sliced_workloads(node)
         assert re.findall(r"default ([a-z]+)\S* 1", node.paste(LIST_GPU_PODS)) == ["forgotten", "llm", "media", "photos"]
         with _undisturbed(node, "forgotten"):
             node.paste(PATCH_PLUGIN)
