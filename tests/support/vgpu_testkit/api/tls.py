@@ -56,7 +56,8 @@ def leaf(
 ) -> Certificate:
     """Makes a certificate that is not a CA. Without `issuer`, it is self-signed."""
     extensions = [(x509.BasicConstraints(ca=False, path_length=None), True), (x509.ExtendedKeyUsage([usage]), False)]
-    extensions += [(x509.SubjectAlternativeName(names), False)] if names else []
+    if names:
+        extensions.append((x509.SubjectAlternativeName(names), False))
     return _make(name, issuer, extensions, issuer is not None and issuer.has_key_ids, days_left)
 
 

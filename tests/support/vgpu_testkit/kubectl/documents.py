@@ -101,7 +101,8 @@ def dra_metrics(*, missing: Collection[str] = (), build: str = "0" * 64, defects
     """The lines of dra-plugin's /metrics that `doctor` reads. `missing` are unmet requirements of kernel memory limits."""
     requirements = {"cgroup_v2", "dmem_controller", "driver_615", "gpu_region", "feature_gate", "writable_cgroup", *missing}
     lines = [f'vgpu_dra_driver_limits_missing{{requirement="{name}"}} {float(name in missing)}' for name in sorted(requirements)]
-    lines += [f'vgpu_dra_library_info{{sha256="{build}"}} 1.0'] if build else []
+    if build:
+        lines.append(f'vgpu_dra_library_info{{sha256="{build}"}} 1.0')
     lines += [f'vgpu_dra_library_defect{{defect="{name}"}} 1.0' for name in defects]
     return "".join(f"{line}\n" for line in lines)
 

@@ -38,7 +38,8 @@ def routes() -> Iterator[str]:
     """HTTP routes, and the debug sockets below --run-dir that serve them."""
     for service, package in SERVICES.items():
         paths = [*source.dict_keys(source.definition("vgpu_daemon.http.endpoint:_pages")), *debug_pages(service)]
-        paths += [usage.PATH] if "usage.PATH:" in source.modules()[f"{package}.app"] else []
+        if "usage.PATH:" in source.modules()[f"{package}.app"]:
+            paths.append(usage.PATH)
         yield from (f"{service} GET {path}" for path in paths)
         config = object.__new__(importlib.import_module(f"{package}.config").Config)
         object.__setattr__(config, "run_dir", Path())

@@ -13,7 +13,8 @@ def budget_namespace(gib: int) -> Object:
 def pending_pod(name: str, *entries: str, uses: str = "") -> Object:
     """A pod without a gate. `entries` refer to templates, and `uses` is the name of a claim."""
     claims = [{"name": entry, "resourceClaimTemplateName": entry} for entry in entries]
-    claims += [{"name": "named", "resourceClaimName": uses}] if uses else []
+    if uses:
+        claims.append({"name": "named", "resourceClaimName": uses})
     return {"metadata": {**metadata(name), "generation": 1}, "spec": {"resourceClaims": claims}, "status": {"phase": "Pending"}}
 
 

@@ -82,7 +82,8 @@ class ClaimValidator:
             warnings += chain.from_iterable(map(self._explain_other_kind, requests))
             warnings += chain.from_iterable(map(self._explain_too_few_gpus, requests))
             warnings += explain_distinct_uuids(as_written(spec.doc), requests, self._cluster.hardware)
-            warnings += explain_constraints(as_written(spec.doc), requests, defects, devices) if defects else ()
+            if defects:
+                warnings += explain_constraints(as_written(spec.doc), requests, defects, devices)
         return AdmissionResponse(refusals=tuple(dict.fromkeys(errors)), warnings=tuple(dict.fromkeys(warnings)))
 
     async def _explain_class(self, asked: RequestedDevices) -> list[str]:

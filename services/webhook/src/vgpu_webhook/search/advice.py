@@ -42,7 +42,8 @@ def advise(steps: _Steps, nodes: frozenset[Node]) -> str:
             for remedy in chosen:
                 before = changed
                 changed, words = remedy(before, node)
-                advice += [words] if changed != before else []
+                if changed != before:
+                    advice.append(words)
             if is_admitted(changed, nodes):
                 return ", or ".join(filter(None, (", and ".join(advice), _fewer(steps, nodes))))
     return _fewer(steps, nodes) or "request fewer devices or alternatives per pod, and list the largest profile first"

@@ -100,7 +100,8 @@ def _contain(devices: frozenset[DeviceModel], parts: frozenset[DeviceModel]) -> 
     """Whether each device has all the counters of one of the parts."""
     shapes = defaultdict[int, list[frozenset[str]]](list)
     for device in parts:
-        shapes[device.number] += [device.counters] if _is_mig(device) and device.counters else []
+        if _is_mig(device) and device.counters:
+            shapes[device.number].append(device.counters)
     return all(any(part <= device.counters for part in shapes[device.number]) for device in devices)
 
 

@@ -87,7 +87,8 @@ def attempts(pod: Document) -> tuple[str, ...]:
     values, deferred = [], None
     for toleration in tolerations(pod):
         value = toleration.get("value") or ""
-        values += [value] if value != deferred else []
+        if value != deferred:
+            values.append(value)
         deferred = value if toleration.get("effect") == DEFERRED_EFFECT else None
     return tuple(values)
 

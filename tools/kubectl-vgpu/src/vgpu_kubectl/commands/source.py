@@ -114,7 +114,8 @@ class ApiSource:
         for use in uses:
             parts = list(parts_with_use(parts, use, pod=full_name))
         parts += list(unreported_parts(document, parts))
-        notes += self._overrun_notes(document) if any(part.device.startswith("vgpu-") for part in parts) else []
+        if any(part.device.startswith("vgpu-") for part in parts):
+            notes += self._overrun_notes(document)
         return PodDescription(
             pod=full_name, node=node, parts=tuple(parts), notes=(*notes, *self._extension_notes(claims.values()))
         )

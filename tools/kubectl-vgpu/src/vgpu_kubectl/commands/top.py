@@ -32,7 +32,8 @@ def top(options: argparse.Namespace, source: GpuSource) -> CommandResult:
     listed = [use for use in budgets if namespace in ("", use.budget.namespace)]
     of_budgets: list[RenderableType] = ["", tables.budget_table(listed)] if listed else []
     of_budgets += [use.note for use in listed if use.note]
-    of_budgets += [_BUDGET_OMITS] if listed and any(node.count or node.pods for node in cluster.classic) else []
+    if listed and any(node.count or node.pods for node in cluster.classic):
+        of_budgets.append(_BUDGET_OMITS)
     lists_pods = reference in POD or (bool(cluster.gpus) and all(gpu.is_hidden for gpu in cluster.gpus))
     if reference not in ("", *NODE, *POD):
         cluster, notes = select(source, cluster, reference, namespace)

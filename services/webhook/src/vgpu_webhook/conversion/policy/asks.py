@@ -71,7 +71,8 @@ class GpuRequest:
     def requested_words(self) -> str:
         """What the container requests, without the compute that is reserved for one that sets no cores."""
         amounts = [f"{self.memory_bytes // MIB} MiB"] if self.memory_bytes else []
-        amounts += [f"{self.memory_percent} % of the memory"] if self.memory_percent else []
+        if self.memory_percent:
+            amounts.append(f"{self.memory_percent} % of the memory")
         compute = f" and {self.cores_percent} % of the compute" if self.cores_percent else ""
         gpus = "1 GPU" if self.count == 1 else f"each of {self.count} GPUs"
         return f"{' or '.join(amounts) or 'all memory'}{compute} of {gpus}"

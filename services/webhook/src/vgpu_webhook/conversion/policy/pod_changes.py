@@ -81,7 +81,8 @@ def plan_changes(pod: Document, namespace: str, given: ConversionContext) -> Cha
     spec = _with_claims(pod_edits.spec_without_old_names(root, settings), claims, templates)
     spec = pod_edits.with_gpu_toleration(spec, removed if claims else ())
     remarks = [*placement.remarks, *_of_pod(root, spec, new, users, settings), *_of_converted(asking, converted)]
-    remarks += explain_compute_policy(placement.policy) if any(user.ask.cores_percent for user in users) else ()
+    if any(user.ask.cores_percent for user in users):
+        remarks += explain_compute_policy(placement.policy)
     limits = {container.text("name"): limits_of(container).doc for container, _ in asking}
     for claim in claims:
         remarks += (*explain_claim(claim), *(() if settings.is_short_form else _of_cores(claim, placement)))

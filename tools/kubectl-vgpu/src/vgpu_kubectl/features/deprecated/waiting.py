@@ -45,7 +45,8 @@ def explain_waiting(
                 *(f"Kubernetes reports: {warning}" for warning in latest_warnings(warnings[_name(pod)])),
             ]
             reasons = [*lacking(requests), *([classic] if classic else ()), *reported, *explain_known_messages(reported)]
-            waiting += [{"pod": name, "reasons": reasons}] if reasons else []
+            if reasons:
+                waiting.append({"pod": name, "reasons": reasons})
     return waiting
 
 
@@ -70,7 +71,8 @@ def _requests(pod: Document, unserved: Mapping[_Name, Document], classes: Device
     """Returns the pod's unallocated requests for our GPUs."""
     claims = [unserved.get((pod["metadata"]["namespace"], name or "")) for name in claim_names(pod).values()]
     requests = [request for claim in claims if claim for request in parse_requests(claim, classes)]
-    requests += extended_requests(pod, classes) if not pod["spec"].get("nodeName") else ()
+    if not pod["spec"].get("nodeName"):
+        requests += extended_requests(pod, classes)
     return tuple(request for request in requests if any(classified(asked, classes).kind is not Kind.OTHER for asked in request))
 
 

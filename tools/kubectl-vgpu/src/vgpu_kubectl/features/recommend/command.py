@@ -57,10 +57,12 @@ def recommend(options: argparse.Namespace, api: Api) -> CommandResult:
         [_table(recommendations, names), *_advice(recommendations, names), ""] if recommendations else []
     )
     saturated = list(find_saturated(workloads, partial(for_cluster, api), min_observed_s=options.min_observation))
-    notes += [NEEDS_WEBHOOK] if saturated and converts_short_form(api) is False else []
+    if saturated and converts_short_form(api) is False:
+        notes.append(NEEDS_WEBHOOK)
     shown += _saturation(saturated, with_namespaces=not namespace)
     summary = [_summary(recommendations, held, namespace)] if recommendations or not saturated else []
-    summary += [f"Advice for {len(saturated)} saturated GPU{'s' if saturated[1:] else ''}."] if saturated else []
+    if saturated:
+        summary.append(f"Advice for {len(saturated)} saturated GPU{'s' if saturated[1:] else ''}.")
     document = {
         "recommendations": list(map(asdict, recommendations)),
         "saturated_gpus": list(map(asdict, saturated)),

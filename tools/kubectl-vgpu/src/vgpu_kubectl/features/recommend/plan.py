@@ -93,7 +93,8 @@ def plan_workload(workload: Workload) -> Iterator[Recommendation]:
         elif held.need.is_conclusive and (share := instead_of_gpu.get(held.target.container)):
             suggested = share
             actions += _sharing(held, share, workload)
-        actions += [_stop(held, workload.controller)] if is_all_idle else []
+        if is_all_idle:
+            actions.append(_stop(held, workload.controller))
         if findings := findings_of(held.share.limit, suggested, is_idle=held.need.is_idle):
             yield _recommendation(held, held.use, findings, suggested, (str(workload.controller or ""), tuple(actions)))
 

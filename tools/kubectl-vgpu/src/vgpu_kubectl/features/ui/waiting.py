@@ -73,7 +73,8 @@ def explain_pending(  # noqa: PLR0913
             else:
                 reported = latest_warnings(current_events(pod, warnings[_name(pod)]))
                 reasons = [*explainer.explain(pod, own), *explain_known_messages(reported), *map(quote, reported)]
-            entries += [{"pod": full_name(pod), "reasons": reasons}] if reasons else []
+            if reasons:
+                entries.append({"pod": full_name(pod), "reasons": reasons})
     return entries
 
 

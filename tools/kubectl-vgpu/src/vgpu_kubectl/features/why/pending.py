@@ -229,14 +229,16 @@ def _evaluate_room(placement: Placement, view: NamespaceView | None, *, can_advi
             reasons += [*advice.explain_holders(placement), f"{unknown}, so it is unknown whether freeing a GPU would help"]
         else:
             reasons[-1] += f"; it would fit on {removal.place} without {', '.join(removal.holders)}"
-            reasons += [removal.cause] if removal.cause else []
+            if removal.cause:
+                reasons.append(removal.cause)
             holders = removal.holders
         reasons += advice.explain_priority(placement, pod)
     reasons[1:1] = explain_stopped_plugins(placement, view.flags if view else ())  # only three reasons are printed
     reasons[:0] = shares.explain_drivers(placement)
     reasons += [*admin.explain_busy(placement), *dynamic_mig.explain_room(placement)]
     reasons += [*shares.explain_unavailable(placement), *shares.explain_disks(placement), *_explain_excluded(placement, view)]
-    reasons += _explain_smaller(placement, view) if _is_short_of_gpus(placement) else ()
+    if _is_short_of_gpus(placement):
+        reasons += _explain_smaller(placement, view)
     if holders and placement.requests and "devicetaintrules" in placement.snapshot.hidden:
         reasons.append("this assumes that no DeviceTaintRule applies; you lack permission to list them")
     return Verdict(reasons=reasons, fits=False, fits_without=holders)

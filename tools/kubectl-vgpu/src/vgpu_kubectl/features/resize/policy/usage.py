@@ -79,7 +79,8 @@ def _parts(target: Target, containers: Iterable[ContainerUsage]) -> Iterator[tup
 
 def _excess(target: Target, share: Share, use: MemoryUse, after: Size) -> str:
     details = [f"measured {format_duration(use.age_s)} ago"] if use.age_s else []
-    details += [f"peak {_shown(use.peak_bytes)}"] if (use.peak_bytes or 0) > (use.used_bytes or 0) else []
+    if (use.peak_bytes or 0) > (use.used_bytes or 0):
+        details.append(f"peak {_shown(use.peak_bytes)}")
     usage = f"{target} uses {_shown(use.used_bytes)} of GPU {share.gpu}" + (f" ({', '.join(details)})" if details else "")
     return usage if after == ZERO else f"{usage}, more than {memory_quantity(after.memory_bytes)}"
 

@@ -98,7 +98,8 @@ def find_out_of_memory(log: str) -> OutOfMemory | None:
     """Returns the last error that has an amount, or else the last without one. Frameworks wrap the former in the latter."""
     lines = log.splitlines()[::-1]
     named = [source for source, pattern in _WITHOUT_AMOUNT.items() if any(map(pattern.search, lines))]
-    named += ["CUDA"] if _has_any_librarys_error(line.lower() for line in lines) else []
+    if _has_any_librarys_error(line.lower() for line in lines):
+        named.append("CUDA")
     if (sizes := _ONNX_ARENA.findall(log)) and "cuda" in log.lower():  # its arena for host memory has the same message
         return OutOfMemory(source="ONNX Runtime", denied_bytes=int(sizes[-1]))
     return next(filter(None, map(_with_amount, lines)), None) or next((OutOfMemory(source=source) for source in named), None)

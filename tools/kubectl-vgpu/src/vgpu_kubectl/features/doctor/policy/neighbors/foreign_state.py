@@ -59,7 +59,8 @@ def check_foreign_state(by_node: Mapping[str, Sequence[Reported]]) -> Iterator[F
 
 def _list(states: Sequence[tuple[str, ForeignState]]) -> str:
     lines = [f"{node}, {state.gpu_uuid}: {_describe(state)}" for node, state in states[:_MOST_LISTED]]
-    lines += [f"and {len(states) - _MOST_LISTED} more"] if states[_MOST_LISTED:] else []
+    if states[_MOST_LISTED:]:
+        lines.append(f"and {len(states) - _MOST_LISTED} more")
     return "".join(f"\n- {line}" for line in lines)
 
 
