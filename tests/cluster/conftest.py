@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -291,3 +292,15 @@ def namespace(vgpu: VgpuCluster, cluster: Cluster) -> Iterator[Namespace]:
     """Yields a namespace without pods and claims, on a healthy cluster."""
     with opened(vgpu) as found:
         yield found
+
+
+@pytest.fixture
+def frees_gpu_memory(vgpu: VgpuCluster) -> Iterator[None]:
+    """For tests that put usage into the mock NVML. Left there, it would be memory outside all shares in the later tests."""
+
+    def free(state: dict[str, Any]) -> None:
+        for gpu in state["gpus"]:
+            gpu.update(processes=[], used_mib=0)
+
+    yield
+    vgpu.stack.node.update_nvml(free)

@@ -19,6 +19,8 @@ from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
 from vgpu_testkit.kubectl.live import wait_for_doctor
 
+pytestmark = pytest.mark.usefixtures("frees_gpu_memory")
+
 _TEAM = "team"
 
 

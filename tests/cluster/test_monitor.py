@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from vgpu_simulator.cluster.vgpu.rollout import NAMESPACE, kubectl
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.monitor import usage, usage_with
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
+
+pytestmark = pytest.mark.usefixtures("frees_gpu_memory")
 
 GIB = 1 << 30
 

@@ -22,6 +22,8 @@ from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.helm import helm
 from vgpu_testkit.messages import Mentions
 
+pytestmark = pytest.mark.usefixtures("frees_gpu_memory")
+
 _ROLES = {"viewer": "view", "editor": "edit"}
 _MEMORY, _BUDGET = "manager.nvidia.com/memory", "manager.nvidia.com/gpu-memory-budget"
 _ONE_GPU = {"nvidia.com/gpu": "1"}

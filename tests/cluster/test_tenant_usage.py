@@ -17,6 +17,8 @@ from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
 
+pytestmark = pytest.mark.usefixtures("frees_gpu_memory")
+
 _CLAIMS = f"{account.RESOURCES}/namespaces/default/resourceclaims"
 _DRIVER = "manager.nvidia.com"
 
