@@ -279,7 +279,7 @@ async def test_counters_start_at_zero_while_the_saved_history_continues(bench: D
     assert samples["vgpu_container_idle_seconds"] > 0
 
 
-async def test_idle_time_starts_only_when_the_busy_neighbor_stops(bench: DraBench, monitor: Daemon) -> None:
+async def test_idle_time_counts_only_if_no_neighbor_was_busy_during_it(bench: DraBench, monitor: Daemon) -> None:
     await run_a_container(bench)
     processes = [{"pid": TRAIN.pid, "used_mib": 1024}, {"pid": 4711, "used_mib": 1024, "sm_percent": 90}]
     bench.node.update_nvml(lambda state: state["gpus"][5].update(processes=processes))
@@ -289,6 +289,13 @@ async def test_idle_time_starts_only_when_the_busy_neighbor_stops(bench: DraBenc
     usage = await until_shown(monitor, lambda usage: any(part.observed_s >= 2 for part in parts_of(usage)))
 
     assert [(part.compute_used_percent, part.idle_s) for part in parts_of(usage)] == [(0, 0)]
+    use_gpu(bench, used_mib=1024, sm_percent=0)
+    later_s = parts_of(usage)[0].observed_s + 3
+    usage = await until_shown(monitor, lambda usage: any(part.observed_s >= later_s for part in parts_of(usage)))
+    assert [part.idle_s for part in parts_of(usage)] == [0]
+
+    use_gpu(bench, used_mib=1024, sm_percent=50)
+    await until_shown(monitor, lambda usage: any(part.compute_used_percent for part in parts_of(usage)))
     use_gpu(bench, used_mib=1024, sm_percent=0)
     await until_shown(monitor, lambda usage: any(part.idle_s for part in parts_of(usage)))
 

@@ -130,7 +130,7 @@ ENSURE: tuple[tuple[str, Manifest, Change, Status, tuple[str, ...]], ...] = (
         PRECONDITION,
         (WHO, "'kata'", "another runtimeClassName", "nvidia*"),
     ),
-    ("privileged", FREE, privileged, PRECONDITION, (WHO, "privileged", "whole GPU")),
+    ("privileged", FREE, privileged, PRECONDITION, (WHO, "privileged", "make it unprivileged", "#privileged-containers")),
     ("volume on ours", FREE, mount(OURS), PRECONDITION, (WHO, f"'{OURS}'", "vGPU mount")),
     ("volume with a slash", FREE, mount(f"{OURS}/config/"), PRECONDITION, (WHO, f"'{OURS}/config/'", "mountPath")),
     ("volume below ours", FREE, mount(f"{OURS}/config/x"), PRECONDITION, (WHO, f"{OURS}/config/x", "hide or replace")),
