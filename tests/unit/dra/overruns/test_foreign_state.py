@@ -92,6 +92,20 @@ async def test_tolerance_and_held_back_memory_do_not_count(scene, share, ratio, 
     assert (scene.memory(), len(scene.told)) == (expected, int("true" in expected))
 
 
+async def test_finding_stays_while_nvml_fails_and_ends_when_it_answers_again(scene):
+    scene.start("web", "16Gi")
+    scene.hold(70000)
+    await scene.poll(5)
+
+    scene.mib_by_pid[GPU] = None
+    await scene.poll(10)
+    assert (scene.told, scene.memory()) == ([("web", "Warning", WARNING)], {"true": 70000})
+
+    scene.hold(0)
+    await scene.poll()
+    assert ([severity for _, severity, _ in scene.told], scene.memory()) == (["Warning", "Normal"], {})
+
+
 async def test_lower_ratio_ends_no_finding_while_an_earlier_share_lacks_memory(scene):
     scene.start("web", "16Gi")
     scene.hold(70000)
