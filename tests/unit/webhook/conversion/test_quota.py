@@ -1,80 +1,24 @@
-"""ResourceQuotas on legacy resource names limit converted pods, and show their usage."""
+"""ResourceQuotas on legacy resource names limit converted pods."""
 
 from __future__ import annotations
 
 import asyncio
 import json
-from dataclasses import replace
-from typing import Any
 
 import pytest
-from structlog.testing import capture_logs
 
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.clocks import Clocks
-from vgpu_testkit.webhook.legacy import box, patched, pod
-from vgpu_testkit.webhook.objects import creation, metadata
-from vgpu_testkit.webhook.slices import L4, Object, gpu, slice_of
-from vgpu_webhook.conversion.converter import LegacyConverter
-from vgpu_webhook.conversion.policy.settings import parse_settings
-from vgpu_webhook.conversion.quota.status import QuotaStatus
-from vgpu_webhook.conversion.quota.usage import QuotaUsage
-from vgpu_webhook.conversion.quota.validator import QuotaValidator
-
-MEMORY = "requests.nvidia.com/gpumem"
-SMALL = box(gpumem=3000)
-REPLICA_SETS = "system:serviceaccount:kube-system:replicaset-controller"
-
-
-class Replica:
-    def __init__(self, bench: Bench, settings: str = "", unit_mib: int = 1, *, delay_s: float = 0) -> None:
-        api = bench.slow_api(lambda: delay_s) if delay_s else bench.api
-        self.is_installed = True
-        self._mutator = LegacyConverter(bench.api, bench.view, unit_mib=unit_mib, settings=parse_settings(settings))
-        usage = QuotaUsage(api, bench.view, parse_settings(settings), unit_mib=unit_mib)
-        self.status = QuotaStatus(bench.api, usage, lambda: self.is_installed)
-        self._validator = QuotaValidator(api, usage, self.status, "vgpu-manager")
-
-    async def converted(self, name: str, document: Object | None = None) -> Object:
-        document = document or pod(SMALL)
-        document = {**document, "metadata": document["metadata"] | metadata(name)}
-        return patched(document, (await self._mutator.judge(creation("pods", document))).patch)
-
-    async def admit(self, name: str, document: Object | None = None, *, is_dry_run: bool = False) -> tuple[str, ...]:
-        return (await self._validator(creation("pods", await self.converted(name, document), is_dry_run=is_dry_run))).refusals
-
-    async def admit_replica(self, name: str, user: str = REPLICA_SETS) -> tuple[str, ...]:
-        """A pod of 1000 MiB from the ReplicaSet `web`."""
-        return (await self._validator(replace(creation("pods", await self.replica(name)), user=user))).refusals
-
-    async def replica(self, name: str) -> Object:
-        document = await self.converted(name, pod(box(gpumem=1000)))
-        owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "web-uid", "controller": True}
-        return {**document, "metadata": document["metadata"] | {"ownerReferences": [owner]}}
-
-
-def set_quota(bench: Bench, hard: Object, used: Object | None = None, **spec: Any) -> None:
-    bench.server.put(
-        "resourcequotas", {"metadata": metadata("gpus"), "spec": {"hard": hard, **spec}, "status": {"used": used or {}}}
-    )
-
-
-async def shown(bench: Bench) -> object:
-    await bench.time.advance(11)
-    return bench.server.get("resourcequotas", "gpus", "lab")["status"]["used"]
+from vgpu_testkit.webhook.legacy import box, pod
+from vgpu_testkit.webhook.objects import metadata
+from vgpu_testkit.webhook.quotas import MEMORY, SMALL, Replica, set_quota, start_replica
+from vgpu_testkit.webhook.slices import Object
 
 
 @pytest.fixture
 async def replica(bench: Bench) -> Replica:
-    bench.server.put("namespaces", {"metadata": {"name": "lab"}})
-    bench.server.put("resourceslices", slice_of("large", gpu(0)))
-    bench.server.put("resourceslices", slice_of("small", gpu(0, L4)))
-    set_quota(bench, {MEMORY: "4k"})
-    await bench.start_view()
-    found = Replica(bench)
-    await bench.start({"status": found.status.serve()})
-    return found
+    return await start_replica(bench)
 
 
 async def test_pod_beyond_the_quota_is_rejected_in_the_words_of_kubernetes(replica: Replica) -> None:
@@ -221,110 +165,6 @@ async def test_unreadable_quotas_reject_the_pod_only_while_the_component_is_inst
     replica.is_installed = False
 
     assert await replica.admit("a") == ()
-
-
-async def test_status_follows_the_pods_and_is_restored_after_a_recalculation(bench: Bench, replica: Replica) -> None:
-    await bench.put("pods", await replica.converted("a"))
-    assert await shown(bench) == {MEMORY: "3000"}
-    set_quota(bench, {MEMORY: "4k", "pods": "9"}, {MEMORY: "0", "pods": "1"})
-    assert await shown(bench) == {MEMORY: "3000", "pods": "1"}
-
-    bench.server.delete("pods", "a", "lab")
-
-    assert await shown(bench) == {MEMORY: "0", "pods": "1"}
-    assert bench.server.requests.count("update resourcequotas") == 3
-
-
-async def test_status_uses_the_gpu_size_of_the_node_and_keeps_gpus_that_kubernetes_counted(
-    bench: Bench, replica: Replica
-) -> None:
-    set_quota(bench, {"limits.nvidia.com/gpumem": "99999", "requests.nvidia.com/gpu": "9"}, {"requests.nvidia.com/gpu": "4"})
-    document = await replica.converted("a", pod(box(gpumem_percentage=50)))
-    document["spec"]["nodeName"] = "small"
-    bench.server.failures["update resourcequotas"] = 503
-    await bench.put("pods", document)
-    assert await shown(bench) == {"requests.nvidia.com/gpu": "4"}
-
-    bench.server.failures.clear()
-
-    assert await shown(bench) == {"limits.nvidia.com/gpumem": "11517", "requests.nvidia.com/gpu": "4"}
-
-
-async def test_astronomical_amounts_do_not_stop_the_status_updates(bench: Bench, replica: Replica) -> None:
-    set_quota(bench, {MEMORY: "4k", "limits.nvidia.com/gpumem": "1e1002"}, {MEMORY: "1e1002"})
-    await bench.put("pods", await replica.converted("a"))
-
-    assert await shown(bench) == {MEMORY: "3000", "limits.nvidia.com/gpumem": "3000"}
-    assert await replica.admit("b") == (Mentions(f"used: {MEMORY}=3000,"),)
-
-
-async def test_replica_does_not_overwrite_the_estimate_of_one_that_knows_other_gpus(bench: Bench, replica: Replica) -> None:
-    key = "limits.nvidia.com/gpumem"
-    set_quota(bench, {key: "99999"})
-    await bench.put("pods", await replica.converted("a", pod(box(gpucores=30))))
-    assert await shown(bench) == {key: "81559"}
-
-    set_quota(bench, {key: "99999"}, {key: "23034"})  # from a replica that started after the large node was removed
-
-    assert await shown(bench) == {key: "23034"}
-
-
-async def test_replicas_that_calculate_different_usage_settle_on_the_higher(bench: Bench, replica: Replica) -> None:
-    key, whole = "requests.nvidia.com/gpucores", pod(box(gpumem_percentage=100))  # 100 cores, but 0 without a default count
-    set_quota(bench, {key: "500"})
-    await bench.start({"status": Replica(bench, "defaultGPUNum=0").status.serve()})
-
-    with capture_logs() as logs:
-        await bench.put("pods", await replica.converted("a", whole))
-        await bench.time.advance(10)
-        bench.server.requests.clear()
-        await bench.time.advance(100)
-        assert bench.server.requests.count("update resourcequotas") == 0
-        await bench.time.advance(200)
-        assert bench.server.requests.count("update resourcequotas") == 2  # the resync lowers it once
-
-    assert await shown(bench) == {key: "100"}
-    assert [(entry["log_level"], entry["namespace"]) for entry in logs] == [("warning", "lab")]
-    bench.server.delete("pods", "a", "lab")
-    assert await shown(bench) == {key: "0"}
-
-
-async def test_status_is_not_written_while_the_component_is_removed(bench: Bench, replica: Replica) -> None:
-    assert await shown(bench) == {MEMORY: "0"}
-    replica.is_installed = False
-    await bench.put("pods", await replica.converted("a"))
-    assert await shown(bench) == {MEMORY: "0"}
-
-    replica.is_installed = True
-
-    assert await shown(bench) == {MEMORY: "3000"}
-
-
-async def test_usage_that_is_too_high_is_corrected_within_five_minutes(bench: Bench, replica: Replica) -> None:
-    await bench.put("pods", await replica.converted("a"))
-    await bench.time.advance(2)
-    set_quota(bench, {MEMORY: "4k"}, {MEMORY: "9000"})
-
-    await bench.time.advance(300)
-
-    assert await shown(bench) == {MEMORY: "3000"}
-
-
-async def test_usage_that_is_always_reset_is_restored_every_10_s_but_follows_pods_at_once(bench: Bench, replica: Replica) -> None:
-    await bench.put("pods", await replica.converted("a"))
-    await bench.time.advance(2.5)
-    bench.server.requests.clear()
-
-    with capture_logs() as logs:
-        for _ in range(200):
-            set_quota(bench, {MEMORY: "4k"}, {MEMORY: "0"})
-            await bench.time.advance(1)
-
-    assert [bench.server.requests.count(request) for request in ("update resourcequotas", "list pods")] == [39, 39]
-    assert [(entry["log_level"], entry["resource"]) for entry in logs] == [("warning", "namespaces/lab/resourcequotas")]
-    await bench.put("pods", await replica.converted("b"))
-    await bench.time.advance(1)
-    assert bench.server.get("resourcequotas", "gpus", "lab")["status"]["used"] == {MEMORY: "6000"}
 
 
 @pytest.mark.parametrize("minutes_ahead", [5, -5])
