@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vgpu_controller.placeholders.policy.demand import REQUIRED
+from vgpu_kube.scheduling.nodes import REQUIRED
 from vgpu_simulator.cluster.api import Object
 from vgpu_testkit.autoscaling.world import ZONE
 

@@ -6,14 +6,14 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from vgpu_controller.placeholders.policy.attempts import decode_attempts, encode_attempts
-from vgpu_controller.placeholders.policy.demand import REQUIRED, read_budget, read_pod
+from vgpu_controller.placeholders.policy.demand import read_budget, read_pod
 from vgpu_controller.placeholders.policy.node_pools import read_node_pool
 from vgpu_controller.placeholders.policy.node_types import decode_types, encode_types
 from vgpu_controller.placeholders.policy.planner import Cluster, Planner, keep_node
 from vgpu_controller.placeholders.policy.zone_rules import read_neighbor
 from vgpu_kube.cluster.kept import keep_claim, keep_class, keep_slice
 from vgpu_kube.requests.hardware import Hardware, read_slice
-from vgpu_kube.scheduling.nodes import obstacle
+from vgpu_kube.scheduling.nodes import REQUIRED, obstacle
 from vgpu_kube.scheduling.volumes import Storage, keep_storage_object, keep_volume, keep_volume_claim
 from vgpu_state.units import GIB
 from vgpu_testkit.dra.values import h100

@@ -26,10 +26,12 @@ from vgpu_daemon.faults import Fault, Faults
 from vgpu_kube import fields
 from vgpu_kube.budgets import UNSCHEDULED_PODS
 from vgpu_kube.cluster.kept import Slice, keep_claim, keep_class, keep_slice
+from vgpu_kube.cluster.served import find_served
 from vgpu_kube.cluster.watched import VersionedWatchCache, WatchCache
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.documents import Document
 from vgpu_kube.errors import ApiConflict, ApiNotFound, ApiRejected, ApiUnavailable
+from vgpu_kube.optional_apis import KARPENTER, TAINT_RULES
 from vgpu_kube.pods.placeholders import PLACEHOLDER, REASON_NO_NODE
 from vgpu_kube.requests.hardware import Hardware, SliceDevices, read_slice
 from vgpu_kube.scheduling import holds
@@ -46,7 +48,6 @@ _DISCOVERY, _REPEAT = timedelta(seconds=10), timedelta(minutes=30)  # Events exp
 _NEVER = datetime.min.replace(tzinfo=UTC)
 _DRA = "/apis/resource.k8s.io/v1"
 _LABELS = {"app.kubernetes.io/name": PLACEHOLDER}
-_KARPENTER = "/apis/karpenter.sh/v1"
 # A NodePool can list the startup taint as a permanent one, so that only placeholders launch its nodes.
 _OF_STARTING_NODES = {"key": driver.STARTUP_TAINT, "operator": "Exists", "effect": "NoSchedule"}
 _UNSCHEDULABLE = {
@@ -73,20 +74,11 @@ async def serve(api: KubeApi, *, namespace: str, own_pod: str, gpu_bytes: int) -
     while True:
         try:
             owner = await api.request("GET", f"/api/v1/namespaces/{namespace}/pods/{own_pod}")
-            await _Placeholders(api, owner, await _find_taint_rules(api)).serve(gpu_bytes)
+            await _Placeholders(api, owner, await find_served(api, TAINT_RULES)).serve(gpu_bytes)
         except (ApiUnavailable, ApiRejected) as exc:
             if fault.begins(str(exc)):
                 _log.warning("placeholders cannot start", reason=str(exc))
         await asyncio.sleep(_RETRY_S)
-
-
-async def _find_taint_rules(api: KubeApi) -> str | None:
-    """Returns the path of the DeviceTaintRules. Before Kubernetes 1.37, they have another version, or are disabled."""
-    for path in (f"/apis/resource.k8s.io/{version}/devicetaintrules" for version in ("v1", "v1beta2", "v1alpha3")):
-        with suppress(ApiNotFound):
-            await api.request("GET", path, query={"limit": "1"})
-            return path
-    return None
 
 
 class _Placeholders:
@@ -221,11 +213,11 @@ class _Placeholders:
         """Finds out whether Karpenter is installed, and reads its NodePools. Their CRD may come and go, so it polls."""
         is_served, documents = False, []
         with suppress(ApiNotFound):
-            is_served = bool(await self._api.request("GET", _KARPENTER))
+            is_served = bool(await self._api.request("GET", KARPENTER))
         self._karpenter = (is_served, self._api.now())
         if is_served:
             with suppress(ApiNotFound):
-                documents = list(fields.sequence(await self._api.request("GET", f"{_KARPENTER}/nodepools"), "items"))
+                documents = list(fields.sequence(await self._api.request("GET", f"{KARPENTER}/nodepools"), "items"))
         self._node_pools = list(filter(None, map(read_node_pool, documents)))
 
     async def _save_attempts(self, attempts: dict[str, Attempt]) -> None:

@@ -8,10 +8,11 @@ import structlog
 
 from vgpu_controller.preemption import writes
 from vgpu_kube import fields
-from vgpu_kube.cluster.served import TAINT_RULES, find_served
+from vgpu_kube.cluster.served import find_served
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.documents import Document
 from vgpu_kube.errors import ApiNotFound
+from vgpu_kube.optional_apis import TAINT_RULES
 from vgpu_kube.scheduling import holds
 
 _log = structlog.get_logger()

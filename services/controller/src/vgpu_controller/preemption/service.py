@@ -27,11 +27,12 @@ from vgpu_controller.preemption.policy.sources import sources
 from vgpu_daemon import memory, run
 from vgpu_daemon.faults import Fault
 from vgpu_kube.cluster.kept import keep_node, version_of
-from vgpu_kube.cluster.served import TAINT_RULES, find_served
+from vgpu_kube.cluster.served import find_served
 from vgpu_kube.cluster.watched import Key, VersionedWatchCache, WatchCache
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.documents import Document
 from vgpu_kube.errors import ApiConflict, ApiNotFound, ApiRejected, ApiUnavailable
+from vgpu_kube.optional_apis import TAINT_RULES
 from vgpu_kube.scheduling import defects, holds
 from vgpu_kube.scheduling.devices import DeviceId
 from vgpu_state import driver

@@ -24,6 +24,7 @@ from vgpu_dra.slices.policy.slice_documents import (
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.errors import ApiNotFound, ApiRejected, ApiUnavailable
+from vgpu_kube.optional_apis import KARPENTER
 from vgpu_state import ids
 from vgpu_state.errors import MalformedInput
 from vgpu_state.ids import NodeName
@@ -33,7 +34,6 @@ _T = TypeVar("_T")
 _NUMBER_FORM = re.compile(r"(\d{1,4})\+?\Z", re.ASCII)  # some vendors add a plus to the number
 _RELEASE_FORM = re.compile(r"v(\d{1,4})\.(\d{1,4})\.(\d{1,4})(?!\d)", re.ASCII)  # vendors add "-eks-1a2b3c4" or "+k3s1"
 _PATH = "/apis/resource.k8s.io/v1/resourceslices"
-_KARPENTER = "/apis/karpenter.sh/v1"
 _ABSENT = "vgpu-access-check"
 
 
@@ -55,7 +55,7 @@ class ApiSlices:
     async def has_karpenter(self) -> bool:
         """Returns whether API discovery lists Karpenter's group. Kubernetes allows every account to read that by default."""
         with suppress(ApiRejected):  # a denial must not keep a taint from being published
-            await self._api.request("GET", _KARPENTER)
+            await self._api.request("GET", KARPENTER)
             return True
         return False
 

@@ -7,9 +7,7 @@ from contextlib import suppress
 
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiNotFound
-
-TAINT_RULES = tuple(f"/apis/resource.k8s.io/{version}/devicetaintrules" for version in ("v1", "v1beta2", "v1alpha3"))
-"""The paths of DeviceTaintRules. Before Kubernetes 1.37, they have an older version, or are disabled."""
+from vgpu_kube.optional_apis import TAINT_RULES as TAINT_RULES
 
 
 async def find_served(api: KubeApi, paths: Iterable[str]) -> str | None:

@@ -13,6 +13,10 @@ from vgpu_kube.documents import Document
 from vgpu_kube.scheduling import holds
 from vgpu_state.driver import STARTUP_TAINT
 
+# The two kinds of rules of any affinity.
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
+
 _BLOCKING_EFFECTS = ("NoSchedule", "NoExecute")
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")  # as a toleration compares it: without a plus sign or leading zeros
 STARTING = "it still has the startup taint"
@@ -33,7 +37,7 @@ def obstacle(pod: Document, node: Document) -> str | None:
         value = f"={taints[0]['value']}" if taints[0].get("value") else ""
         return f"the pod does not tolerate its taint {taints[0]['key']}{value}"
     affinity = fields.mapping(pod, "spec", "affinity", "nodeAffinity")
-    if not selects_node(affinity.get("requiredDuringSchedulingIgnoredDuringExecution"), node):
+    if not selects_node(affinity.get(REQUIRED), node):
         return "the pod's node affinity excludes it"
     # These come last, because they clear by themselves.
     return next((STARTING if taint["key"] == STARTUP_TAINT else _HELD for taint in blocking), None)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from vgpu_kube.documents import Document
+from vgpu_kube.optional_apis import TAINT_RULES
 from vgpu_kubectl.model.requests import DEFAULT_CLASSES, DeviceClassIndex, read_listed_classes
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
@@ -15,13 +16,10 @@ def find_classes(api: Api) -> DeviceClassIndex:
 
 
 def find_taint_rules(api: Api) -> list[Document] | None:
-    """Returns the DeviceTaintRules, or None if the user cannot list them.
-
-    Before Kubernetes 1.37, their API version differs from that of claims.
-    """
-    for version in ("v1", "v1beta2", "v1alpha3"):
+    """Returns the DeviceTaintRules, or None if the user cannot list them."""
+    for path in TAINT_RULES:
         try:
-            return list(api.get(f"/apis/resource.k8s.io/{version}/devicetaintrules").get("items") or ())
+            return list(api.get(path).get("items") or ())
         except NotFound:
             continue
         except Forbidden:

@@ -10,7 +10,6 @@ from decimal import Decimal
 from typing import NamedTuple
 
 from vgpu_controller.placeholders.policy.fitting import PodClaims
-from vgpu_controller.placeholders.policy.zone_rules import REQUIRED as REQUIRED
 from vgpu_controller.placeholders.policy.zone_rules import Labels, ZoneRule, read_labels, read_zone_rules
 from vgpu_kube import budgets, fields
 from vgpu_kube.budgets import Amount, GpuBudget
@@ -24,6 +23,7 @@ from vgpu_kube.scheduling import holds, volumes
 from vgpu_kube.scheduling.allocator import MAX_DEVICES
 from vgpu_kube.scheduling.capacity import ZERO
 from vgpu_kube.scheduling.claims import Claim, Request, read_claim
+from vgpu_kube.scheduling.nodes import REQUIRED as REQUIRED
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_state import driver
 from vgpu_state.errors import MalformedInput

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 
 from vgpu_controller.placeholders.policy.assumed import assume_claims, assume_gpus, count_most_gpus
-from vgpu_controller.placeholders.policy.demand import REQUIRED, Demand, Need, PendingPod
+from vgpu_controller.placeholders.policy.demand import Demand, Need, PendingPod
 from vgpu_controller.placeholders.policy.fitting import Devices, gpu_of
 from vgpu_kube.budgets import Amount
 from vgpu_kube.documents import Document
@@ -18,6 +18,7 @@ from vgpu_kube.pods.placeholders import PLACEHOLDER
 from vgpu_kube.pods.short_form import GPU
 from vgpu_kube.scheduling.allocator import Undecided, Usage
 from vgpu_kube.scheduling.claims import DeviceUse
+from vgpu_kube.scheduling.nodes import REQUIRED
 from vgpu_state import driver
 
 _GROUP_LABEL = f"{driver.NAME}/placeholder-group"

@@ -7,12 +7,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import reduce
 from typing import TypeVar
 
-from vgpu_controller.placeholders.policy.demand import REQUIRED, Term, read_terms
+from vgpu_controller.placeholders.policy.demand import Term, read_terms
 from vgpu_controller.placeholders.policy.node_pools import NodePool
 from vgpu_controller.placeholders.policy.zone_rules import ZONE_LABEL
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling import volumes
+from vgpu_kube.scheduling.nodes import REQUIRED
 
 _Item = TypeVar("_Item")
 _TOPOLOGY_LABELS = {"zone": ZONE_LABEL, "region": "topology.kubernetes.io/region"}

@@ -13,9 +13,8 @@ from functools import lru_cache
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
-from vgpu_kube.scheduling.nodes import selects_labels
+from vgpu_kube.scheduling.nodes import REQUIRED, selects_labels
 
-REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 ZONE_LABEL = "topology.kubernetes.io/zone"
 
 Labels = tuple[tuple[str, str], ...]

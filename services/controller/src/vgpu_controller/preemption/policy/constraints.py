@@ -11,12 +11,12 @@ from collections.abc import Iterable, Sequence
 from vgpu_controller.preemption.policy.demands import Demand
 from vgpu_controller.preemption.policy.inventory import Inventory, Node
 from vgpu_controller.preemption.policy.neighbors import Affinity, Neighborhood, Uids, conflict_rules, hard_spreading
-from vgpu_controller.preemption.policy.objects import REQUIRED, Pod
+from vgpu_controller.preemption.policy.objects import Pod
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling import holds
 from vgpu_kube.scheduling.capacity import ZERO
-from vgpu_kube.scheduling.nodes import obstacle
+from vgpu_kube.scheduling.nodes import REQUIRED, obstacle
 from vgpu_kube.scheduling.volumes import VolumeTopology
 
 _ANY_HOLD = {"key": holds.KEY, "operator": "Exists"}

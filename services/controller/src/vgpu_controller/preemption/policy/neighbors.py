@@ -16,11 +16,11 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from vgpu_controller.preemption.policy.inventory import Inventory, Node
-from vgpu_controller.preemption.policy.objects import REQUIRED, Pod
+from vgpu_controller.preemption.policy.objects import Pod
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling import holds
-from vgpu_kube.scheduling.nodes import selects_labels, selects_node, untolerated
+from vgpu_kube.scheduling.nodes import REQUIRED, selects_labels, selects_node, untolerated
 from vgpu_kube.scheduling.volumes import Storage
 
 Uids = frozenset[str]

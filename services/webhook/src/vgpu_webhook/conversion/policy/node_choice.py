@@ -7,11 +7,11 @@ from typing import Any
 
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods import short_form
+from vgpu_kube.scheduling.nodes import REQUIRED
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
 
 _PINNED, _PINNED_SHORT_FORM = f"{driver.NAME}/old-names-node", f"{driver.NAME}/short-form-node"
-_REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 _NODE_LABELS = {("gpu", "on"), ("vgpu-manager", "device-plugin"), ("vgpu-manager", "dra-driver")}
 
 
@@ -85,7 +85,7 @@ def _name_is(node: str) -> Document:
 
 
 def _terms(spec: Document) -> list[Document]:
-    required = JsonObject(doc=spec).inner("affinity").inner("nodeAffinity").inner(_REQUIRED)
+    required = JsonObject(doc=spec).inner("affinity").inner("nodeAffinity").inner(REQUIRED)
     return [term.doc for term in required.entries("nodeSelectorTerms") if term.doc]
 
 
@@ -103,6 +103,6 @@ def _is_legacy(requirement: Document) -> bool:
 
 def _with_terms(spec: Document, terms: Sequence[Document]) -> dict[str, Any]:
     affinity = spec.get("affinity") or {}
-    nodes = {field: value for field, value in (affinity.get("nodeAffinity") or {}).items() if field != _REQUIRED}
-    required = {_REQUIRED: {"nodeSelectorTerms": list(terms)}} if terms else {}
+    nodes = {field: value for field, value in (affinity.get("nodeAffinity") or {}).items() if field != REQUIRED}
+    required = {REQUIRED: {"nodeSelectorTerms": list(terms)}} if terms else {}
     return {**spec, "affinity": {**affinity, "nodeAffinity": nodes | required}}

@@ -13,10 +13,11 @@ from vgpu_daemon import memory, run
 from vgpu_daemon.faults import Fault
 from vgpu_kube.cluster.kept import has_extension, keep_node, keep_slice
 from vgpu_kube.cluster.leader import Election
-from vgpu_kube.cluster.served import TAINT_RULES, find_served
+from vgpu_kube.cluster.served import find_served
 from vgpu_kube.cluster.watched import Key, WatchCache
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiConflict, ApiNotFound, ApiRejected, ApiUnavailable
+from vgpu_kube.optional_apis import TAINT_RULES
 from vgpu_kube.scheduling import groups
 from vgpu_kube.scheduling.claims import Claim, read_claim
 from vgpu_kube.scheduling.volumes import keep_storage_object, keep_volume, keep_volume_claim

@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from vgpu_kube import fields
+from vgpu_kube.scheduling.nodes import PREFERRED
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
 from vgpu_webhook.packing.policy.choice import NodePolicy
@@ -19,7 +20,6 @@ from vgpu_webhook.packing.policy.choice import NodePolicy
 LABEL = f"{driver.NAME}/packing"
 """On a steered pod: its node policy."""
 
-_PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 _CONSTRAINTS = "topologySpreadConstraints"
 _BINPACKED = {"matchLabels": {LABEL: NodePolicy.BINPACK.value}}
 _STEERED = {"matchExpressions": [{"key": LABEL, "operator": "Exists"}]}
@@ -101,12 +101,12 @@ def _is_ours(term: Document, policy: NodePolicy) -> bool:
 
 
 def _preferred(spec: Document, kind: str) -> list[Document]:
-    return fields.sequence(spec, "affinity", kind, _PREFERRED)
+    return fields.sequence(spec, "affinity", kind, PREFERRED)
 
 
 def _with_preferred(spec: Document, kind: str, terms: list[Document]) -> Document:
     affinity = spec.get("affinity") or {}
-    return _with(spec, "affinity", _with(affinity, kind, _with(affinity.get(kind) or {}, _PREFERRED, terms)))
+    return _with(spec, "affinity", _with(affinity, kind, _with(affinity.get(kind) or {}, PREFERRED, terms)))
 
 
 def _with(document: Document, field: str, value: Document | list[Document]) -> dict[str, Any]:

@@ -8,6 +8,7 @@ from contextlib import suppress
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
+from vgpu_kube.optional_apis import KARPENTER
 from vgpu_kube.scheduling.nodes import has_startup_taint
 from vgpu_kubectl.features.doctor.finding import Finding
 from vgpu_kubectl.features.doctor.gpu_requests import is_served
@@ -21,7 +22,6 @@ from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden
 
 _STATUS = "/api/v1/namespaces/kube-system/configmaps/cluster-autoscaler-status"  # the autoscaler's default
-_KARPENTER = "/apis/karpenter.sh/v1"
 
 
 def examine_autoscaling(api: Api, installation: Installation, only: str) -> Iterator[Finding]:
@@ -45,18 +45,18 @@ def examine_autoscaling(api: Api, installation: Installation, only: str) -> Iter
         yield from autoscaler_checks.check_startup_taints(tainted, installation, _events(api, only), now=api.now())
     yield from () if only else _examine_plain_pods(api)
     if uninitialized:
-        yield from autoscaler_checks.check_node_claims(items(api, f"{_KARPENTER}/nodeclaims"), uninitialized)
+        yield from autoscaler_checks.check_node_claims(items(api, f"{KARPENTER}/nodeclaims"), uninitialized)
 
 
 def examine_karpenter(api: Api, installation: Installation, only: str) -> Iterator[Finding]:
     """Reports the nodes that Karpenter launches or keeps without need. For one node, it checks only its drift and its GPUs."""
-    if "dra-plugin" not in installation.services or not is_served(api, _KARPENTER):
+    if "dra-plugin" not in installation.services or not is_served(api, KARPENTER):
         return
-    pools = items(api, f"{_KARPENTER}/nodepools")
+    pools = items(api, f"{KARPENTER}/nodepools")
     if not only:
         yield from _examine_node_pools(api, installation, pools)
     ours = node_checks.nodes_with("dra-plugin", installation.pods)
-    drifted = karpenter.find_drifted(items(api, f"{_KARPENTER}/nodeclaims"), pools, now=api.now())
+    drifted = karpenter.find_drifted(items(api, f"{KARPENTER}/nodeclaims"), pools, now=api.now())
     if drifted := {node: name for node, name in drifted.items() if node in ours}:
         yield from karpenter.check_drift(drifted, api.list_all("resourceclaims"))
     yield from _examine_false_room(api, installation, pools, only)

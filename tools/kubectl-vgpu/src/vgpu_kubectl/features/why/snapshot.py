@@ -12,6 +12,7 @@ from vgpu_kube.extension import target_of_claim
 from vgpu_kube.scheduling.capacity import Amounts, read_amounts
 from vgpu_kube.scheduling.claims import DeviceUse, read_allocations
 from vgpu_kube.scheduling.devices import PoolDevice
+from vgpu_kube.scheduling.nodes import REQUIRED
 from vgpu_kube.scheduling.resources import pod_requests, reserved_requests
 from vgpu_kubectl.features.advice import unconverted
 from vgpu_kubectl.model.requests import DeviceClassIndex
@@ -131,7 +132,7 @@ def precedes(old: Pod, new: Pod) -> bool:
 
 
 def required_terms(spec: Document, affinity: str) -> Sequence[Document]:
-    return fields.sequence(spec, "affinity", affinity, "requiredDuringSchedulingIgnoredDuringExecution")
+    return fields.sequence(spec, "affinity", affinity, REQUIRED)
 
 
 def _node(document: Document) -> Node:

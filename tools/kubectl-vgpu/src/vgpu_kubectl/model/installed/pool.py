@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
-from vgpu_kube.scheduling.nodes import selects_node
+from vgpu_kube.scheduling.nodes import REQUIRED, selects_node
 from vgpu_kubectl.model.installed.location import find_installation
 from vgpu_kubectl.model.installed.workloads import PLUGINS, is_ours, matches_selector, services_of
 from vgpu_kubectl.transport.api import Api
@@ -35,5 +35,5 @@ def _unselected(api: Api, specs: Collection[Document]) -> Iterator[str]:
 
 
 def _selects(spec: Document, node: Document) -> bool:
-    required = fields.mapping(spec, "affinity", "nodeAffinity", "requiredDuringSchedulingIgnoredDuringExecution")
+    required = fields.mapping(spec, "affinity", "nodeAffinity", REQUIRED)
     return fields.mapping(spec, "nodeSelector").items() <= fields.labels(node).items() and selects_node(required, node)

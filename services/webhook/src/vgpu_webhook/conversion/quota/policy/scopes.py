@@ -9,6 +9,7 @@ from datetime import datetime
 
 from vgpu_kube import fields
 from vgpu_kube.documents import JsonObject
+from vgpu_kube.scheduling.nodes import PREFERRED, REQUIRED
 from vgpu_webhook.admission import Document
 
 
@@ -45,8 +46,6 @@ def _matches(pod: Document, scope: Document) -> bool:
 
 
 def _crosses_namespaces(affinity: JsonObject) -> bool:
-    terms = affinity.entries("requiredDuringSchedulingIgnoredDuringExecution")
-    terms += [
-        weighted.inner("podAffinityTerm") for weighted in affinity.entries("preferredDuringSchedulingIgnoredDuringExecution")
-    ]
+    terms = affinity.entries(REQUIRED)
+    terms += [weighted.inner("podAffinityTerm") for weighted in affinity.entries(PREFERRED)]
     return any(term.doc.get("namespaces") or term.has("namespaceSelector") for term in terms)

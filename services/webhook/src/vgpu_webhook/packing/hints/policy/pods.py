@@ -15,6 +15,7 @@ from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods.claims import claim_names
 from vgpu_kube.scheduling import groups, volumes
 from vgpu_kube.scheduling.capacity import Amounts
+from vgpu_kube.scheduling.nodes import PREFERRED, REQUIRED
 from vgpu_kube.scheduling.resources import pod_requests, reserved_requests
 from vgpu_kube.scheduling.schedulers import is_kube_scheduler
 from vgpu_state.errors import MalformedInput
@@ -26,7 +27,6 @@ FIELD_MANAGER = "vgpu-webhook-node-hints"
 VOLUMES = "volumes"
 """Among a waiting pod's requests: its PersistentVolumeClaims. A nominated pod counts against a node's limit for them too."""
 
-_REQUIRED, _PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
 _PREEMPTING = re.compile("preemption: (found a potential placement|not eligible due to a terminating pod)")
 
 
@@ -93,7 +93,7 @@ def read_pod(pod: Document) -> Pod:
     except MalformedInput:  # the API server accepts longer numbers than we do, and no node has that much
         requests = {}
     repelling = fields.mapping(spec, "affinity", "podAntiAffinity")
-    terms = (*(repelling.get(_REQUIRED) or ()), *(weighted["podAffinityTerm"] for weighted in repelling.get(_PREFERRED) or ()))
+    terms = (*(repelling.get(REQUIRED) or ()), *(weighted["podAffinityTerm"] for weighted in repelling.get(PREFERRED) or ()))
     return Pod(
         uid=pod["metadata"]["uid"],
         node=spec.get("nodeName") or "",
@@ -159,7 +159,7 @@ def _read_waiting(pod: Document, requests: Amounts) -> Waiting:
 
 
 def _counts_pods(spec: Document) -> bool:
-    is_repelled = fields.sequence(spec, "affinity", "podAntiAffinity", _REQUIRED)
+    is_repelled = fields.sequence(spec, "affinity", "podAntiAffinity", REQUIRED)
     constraints = spec.get("topologySpreadConstraints") or ()
     return bool(is_repelled) or any(constraint["whenUnsatisfiable"] == "DoNotSchedule" for constraint in constraints)
 
@@ -173,7 +173,7 @@ def _takes_hints(pod: Document) -> bool:
     obstacles = (
         own_preferences(pod),
         spec.get("preemptionPolicy") == "Never",  # Only an attempt to preempt clears a wrong hint without the webhook.
-        fields.sequence(spec, "affinity", "podAffinity", _REQUIRED),
+        fields.sequence(spec, "affinity", "podAffinity", REQUIRED),
         _counts_pods(spec),
         any(port.get("hostPort") for container in containers for port in container.get("ports") or ()),
     )

@@ -9,6 +9,7 @@ from vgpu_kube import extension, fields
 from vgpu_kube.cel.matching import minor_selector
 from vgpu_kube.documents import Document
 from vgpu_kube.quantity import parse_exactly
+from vgpu_kube.scheduling.nodes import REQUIRED
 from vgpu_kubectl.features.resize.policy.plan import Addition
 from vgpu_kubectl.features.resize.policy.size import memory_quantity
 from vgpu_kubectl.features.resize.policy.target import Target, containers_of, inherited_request
@@ -72,7 +73,7 @@ def plan_companion(name: str, target: Target, *, image: str | None = None, limit
         "metadata": {**_metadata(name, target), "labels": labels, "annotations": annotations},
         "spec": {
             **{key: spec[key] for key in _INHERITED if spec.get(key)},
-            "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}},
+            "affinity": {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": [term]}}},
             "restartPolicy": "OnFailure",
             "terminationGracePeriodSeconds": 2,  # 0 would make every deletion a forced one
             "automountServiceAccountToken": False,

@@ -9,6 +9,7 @@ import re
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
+from vgpu_kube.scheduling.nodes import REQUIRED
 from vgpu_kubectl.model.installed.workloads import PLUGINS
 from vgpu_state.files.selftest_log import PROBE_MODULE
 from vgpu_state.objects import backup
@@ -109,7 +110,7 @@ def _placement(installed: Document, node: Document | None) -> Document:
             *tolerations,
             *({"key": taint["key"], "operator": "Exists", "effect": taint["effect"]} for taint in taints),
         ],
-        "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}},
+        "affinity": {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": [term]}}},
     }
 
 

@@ -1,0 +1,6 @@
+"""The paths of the APIs that only some clusters have."""
+
+KARPENTER = "/apis/karpenter.sh/v1"
+
+TAINT_RULES = tuple(f"/apis/resource.k8s.io/{version}/devicetaintrules" for version in ("v1", "v1beta2", "v1alpha3"))
+"""The paths of DeviceTaintRules. Before Kubernetes 1.37, they have an older version, or are disabled."""
