@@ -26,6 +26,8 @@ class Checkout:
     def __init__(self, folder):
         self.root, self.state = folder / "checkout", folder / "state"
         shutil.copytree(ROOT / ".ci", self.root / ".ci")
+        (self.root / "tests/support").mkdir(parents=True)
+        shutil.copy(ROOT / "tests/support/packages.sh", self.root / "tests/support")
         (self.root / ".gitignore").write_text("/build/\n")
         for suite in ("browser", "containerd", "images", "cluster"):
             (self.root / "tests" / suite).mkdir(parents=True)
