@@ -1,4 +1,4 @@
-"""A fixed date of the API server, for the modules that name and expire templates by the day."""
+"""The fixtures that several modules of this folder use."""
 
 from __future__ import annotations
 
@@ -7,8 +7,15 @@ from datetime import UTC, datetime
 import pytest
 
 from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.quotas import Replica, start_replica
 
 
 @pytest.fixture
 def tenth_of_march(bench: Bench) -> None:
+    """Fixes the date of the API server, by which templates are named and expire."""
     bench.server.set_clock(datetime(2026, 3, 10, 12, tzinfo=UTC))
+
+
+@pytest.fixture
+async def replica(bench: Bench) -> Replica:
+    return await start_replica(bench)

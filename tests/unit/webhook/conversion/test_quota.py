@@ -12,13 +12,8 @@ from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.clocks import Clocks
 from vgpu_testkit.webhook.legacy import box, pod
 from vgpu_testkit.webhook.objects import metadata
-from vgpu_testkit.webhook.quotas import MEMORY, SMALL, Replica, set_quota, start_replica
+from vgpu_testkit.webhook.quotas import MEMORY, SMALL, Replica, set_quota
 from vgpu_testkit.webhook.slices import Object
-
-
-@pytest.fixture
-async def replica(bench: Bench) -> Replica:
-    return await start_replica(bench)
 
 
 async def test_pod_beyond_the_quota_is_rejected_in_the_words_of_kubernetes(replica: Replica) -> None:

@@ -2,18 +2,12 @@
 
 from __future__ import annotations
 
-import pytest
 from structlog.testing import capture_logs
 
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.legacy import box, pod
-from vgpu_testkit.webhook.quotas import MEMORY, Replica, set_quota, start_replica
-
-
-@pytest.fixture
-async def replica(bench: Bench) -> Replica:
-    return await start_replica(bench)
+from vgpu_testkit.webhook.quotas import MEMORY, Replica, set_quota
 
 
 async def shown(bench: Bench) -> object:
