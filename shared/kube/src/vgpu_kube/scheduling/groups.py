@@ -10,9 +10,6 @@ from dataclasses import dataclass
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 
-PATHS = tuple(f"/apis/scheduling.k8s.io/{version}/podgroups" for version in ("v1", "v1beta1", "v1alpha3", "v1alpha2"))
-"""Where an API server may serve PodGroups, the newest version first."""
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Group:

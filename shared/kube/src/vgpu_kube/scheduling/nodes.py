@@ -77,6 +77,12 @@ def required_features(pod: Document) -> frozenset[str]:
     return frozenset(feature for feature, is_needed in needs.items() if is_needed)
 
 
+def is_selected(spec: Document, node: Document) -> bool:
+    """Returns whether the node meets both the nodeSelector and the required node affinity of a pod's spec."""
+    required = fields.mapping(spec, "affinity", "nodeAffinity", REQUIRED)
+    return fields.mapping(spec, "nodeSelector").items() <= fields.labels(node).items() and selects_node(required, node)
+
+
 def selects_node(selector: Document | None, node: Document) -> bool:
     """Whether a NodeSelector allows the node. None allows all."""
     terms, metadata = (selector or {}).get("nodeSelectorTerms"), node["metadata"]

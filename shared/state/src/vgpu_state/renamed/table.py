@@ -126,6 +126,7 @@ RENAMES: dict[str, str] = {
     "users_at_once=concurrent_users",
     "vgpu_kube.requests.asked": "Asked=RequestedDevices Object=vgpu_kube.documents:Document",
     "vgpu_kube.scheduling.claims": "allocation_of=vgpu_kube.fields:allocation",
+    "vgpu_kube.scheduling.groups": "PATHS=vgpu_kube.optional_apis:POD_GROUPS",
     "vgpu_kube.requests.limits": "Most=RequestCeiling explain_never=explain_too_large",
     "vgpu_kube.requests.selectors": "Document=vgpu_kube.documents:MutableDocument "
     + _moved("vgpu_kube.requests.deprecated", "note_attributes"),

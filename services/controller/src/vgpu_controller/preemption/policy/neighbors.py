@@ -20,7 +20,7 @@ from vgpu_controller.preemption.policy.objects import Pod
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling import holds
-from vgpu_kube.scheduling.nodes import REQUIRED, selects_labels, selects_node, untolerated
+from vgpu_kube.scheduling.nodes import is_selected, selects_labels, untolerated
 from vgpu_kube.scheduling.volumes import Storage
 
 Uids = frozenset[str]
@@ -206,16 +206,13 @@ def _spread_selector(constraint: Document, pod: Pod) -> Document:
 def _spread_nodes(constraint: Document, document: Document, neighborhood: Neighborhood) -> Iterator[Node]:
     """Yields the nodes whose pods and domains the constraint compares."""
     keys = {other["topologyKey"] for other in hard_spreading(document)}
-    selector = fields.mapping(document, "spec", "nodeSelector").items()
-    affinity = fields.mapping(document, "spec", "affinity", "nodeAffinity", REQUIRED)
     tolerations = [*fields.sequence(document, "spec", "tolerations"), {"key": holds.KEY, "operator": "Exists"}]
     honors_affinity = constraint.get("nodeAffinityPolicy") != "Ignore"
     honors_taints = constraint.get("nodeTaintsPolicy") == "Honor"
     for node in neighborhood.inventory.nodes.values():
-        labels = fields.labels(node.document)
-        if not keys <= labels.keys():
+        if not keys <= fields.labels(node.document).keys():
             continue
-        if honors_affinity and not (selector <= labels.items() and selects_node(affinity, node.document)):
+        if honors_affinity and not is_selected(document["spec"], node.document):
             continue
         if not (honors_taints and untolerated(fields.sequence(node.document, "spec", "taints"), tolerations)):
             yield node

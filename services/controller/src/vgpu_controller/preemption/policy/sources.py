@@ -13,6 +13,7 @@ from vgpu_controller.preemption.policy import objects
 from vgpu_controller.preemption.policy.inventory import Inventory, Key, read_published
 from vgpu_kube.cluster.kept import keep_class, keep_metadata
 from vgpu_kube.documents import Document
+from vgpu_kube.optional_apis import POD_GROUPS
 from vgpu_kube.scheduling import groups, volumes
 from vgpu_state import driver
 
@@ -41,7 +42,7 @@ def sources(inventory: Inventory) -> list[Source]:
         Source((f"{_DEVICES}/deviceclasses",), keep_class, inventory.classes.note),
         Source(("/api/v1/namespaces",), keep_metadata, inventory.namespaces.note),
         Source(("/apis/policy/v1/poddisruptionbudgets",), objects.read_disruption_budget, inventory.disruption_budgets.note),
-        Source(groups.PATHS, groups.read_group, inventory.groups.note, is_optional=True),
+        Source(POD_GROUPS, groups.read_group, inventory.groups.note, is_optional=True),
         Source(("/api/v1/persistentvolumeclaims",), volumes.keep_volume_claim, inventory.volume_claims.note),
         Source(("/api/v1/persistentvolumes",), volumes.keep_volume, inventory.volumes.note),
         Source((f"{_STORAGE}/storageclasses",), volumes.keep_storage_object, inventory.storage_classes.note),

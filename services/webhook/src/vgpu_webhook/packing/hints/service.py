@@ -17,7 +17,7 @@ from vgpu_kube.cluster.served import find_served
 from vgpu_kube.cluster.watched import Key, WatchCache
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiConflict, ApiNotFound, ApiRejected, ApiUnavailable
-from vgpu_kube.optional_apis import TAINT_RULES
+from vgpu_kube.optional_apis import POD_GROUPS, TAINT_RULES
 from vgpu_kube.scheduling import groups
 from vgpu_kube.scheduling.claims import Claim, read_claim
 from vgpu_kube.scheduling.volumes import keep_storage_object, keep_volume, keep_volume_claim
@@ -106,7 +106,7 @@ class NodeHints:
             "CSI drivers": self._watch(f"{_STORAGE}/csidrivers", keep_storage_object, references.note_csi_driver),
             "CSI nodes": self._watch(f"{_STORAGE}/csinodes", keep_storage_object, references.note_csi_node),
         }
-        if path := await self._find(groups.PATHS):
+        if path := await self._find(POD_GROUPS):
             watches["groups"] = self._watch(path, groups.read_group, references.note_group)
         return watches
 

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 
-from vgpu_kube import fields
 from vgpu_kube.documents import Document
-from vgpu_kube.scheduling.nodes import REQUIRED, selects_node
+from vgpu_kube.scheduling.nodes import is_selected
 from vgpu_kubectl.model.installed.location import find_installation
 from vgpu_kubectl.model.installed.workloads import PLUGINS, is_ours, matches_selector, services_of
 from vgpu_kubectl.transport.api import Api
@@ -30,10 +29,5 @@ def find_outside(api: Api, nodes: Collection[str], *, services: Collection[str] 
 
 def _unselected(api: Api, specs: Collection[Document]) -> Iterator[str]:
     for node in api.list_all("nodes"):
-        if not any(_selects(spec, node) for spec in specs):
+        if not any(is_selected(spec, node) for spec in specs):
             yield node["metadata"]["name"]
-
-
-def _selects(spec: Document, node: Document) -> bool:
-    required = fields.mapping(spec, "affinity", "nodeAffinity", REQUIRED)
-    return fields.mapping(spec, "nodeSelector").items() <= fields.labels(node).items() and selects_node(required, node)
