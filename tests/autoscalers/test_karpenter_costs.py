@@ -270,7 +270,8 @@ def limit_on_cpus_holds_as_the_gpu_limit_of_a_control_does(site):
     }
     for pool, limits in pools.items():
         for _ in range(4):
-            pool.submit(limits)
+            # Until a node reports its status, the KWOK provider counts only its pods' requests against the limit.
+            pool.submit(limits, cpu="15")
 
     for pool in pools:
         pool.wait_settled(pods=2, nodes=2)

@@ -144,7 +144,11 @@ class Pool:
             is_sized = nodes is None or len(states) == nodes
             return is_sized and all(states) and len(self.node_claims()) == len(states) and len(self.placement()) == pods
 
-        self._scenario.wait(is_settled, f"{self._short} has {pods} bound pods on {nodes} initialized nodes")
+        try:
+            self._scenario.wait(is_settled, f"{self._short} has {pods} bound pods on {nodes} initialized nodes")
+        except AssertionError as error:
+            error.add_note(f"It has {len(self.placement())} bound pods and {len(self.nodes())} nodes.")
+            raise
 
     def allow_disruption(self, nodes: str) -> None:
         self._api.patch(self.path, {"spec": {"disruption": {"budgets": [{"nodes": nodes}]}}})
