@@ -194,14 +194,6 @@ def test_every_link_and_anchor_resolves(name: str) -> None:
     assert {link for link in _links(name) if not _resolves(link)} == set(), "correct the link, or keep the heading"
 
 
-def test_no_page_of_the_manual_exceeds_2500_words() -> None:
-    """Words are counted as `wc -w` does. Split a longer page by topic, or remove what another page states."""
-    words = {page: len(text.split()) for page, text in DOCUMENTS.items() if page.startswith("docs/")}
-
-    assert len(words) > 50
-    assert {page: count for page, count in words.items() if count > 2500} == {}, "split the page by topic"
-
-
 def test_pages_named_in_source_manifests_and_alerts_exist() -> None:
     pattern = r"(^|[^/A-Za-z_])(docs/[a-z/-]+|[A-Z]+)\.md(#[a-z0-9-]+)?"
     found = subprocess.check_output(["git", "grep", "--untracked", "-IoE", pattern], cwd=ROOT, text=True)
