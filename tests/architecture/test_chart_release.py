@@ -154,8 +154,6 @@ def _fields(node: object, path: str = "") -> Object:
     """Each leaf by its path. Items of a list are identified by their key, as in a strategic merge patch."""
     if path.endswith("/spec/ingress"):  # a rule has no key, and can gain ports
         node = dict(enumerate(node))
-    if path == "/Pod/vgpu-test/spec/containers/selftest/args":  # since 0.7.0, it has this flag whatever the values are
-        node = [argument for argument in node if argument != "--skip-if-full"]
     if re.fullmatch(r"/(Cluster)?Role/[^/]+/rules", path):  # a rule can gain resources
         node = [rule | {"resources": [resource]} for rule in node for resource in rule.get("resources", [None])]
     if isinstance(node, list) and all(isinstance(item, dict) for item in node):

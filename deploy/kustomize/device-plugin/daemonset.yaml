@@ -42,7 +42,7 @@ spec:
         seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: device-plugin
-          image: vgpu-device-plugin:0.7.0
+          image: vgpu-device-plugin:0.8.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_IP
