@@ -7,7 +7,7 @@ from decimal import ROUND_CEILING, Decimal
 
 from vgpu_state.errors import MalformedInput
 from vgpu_state.ids import shown
-from vgpu_state.units import GIB
+from vgpu_state.units import GIB, MIB
 
 _FORM = re.compile(r"([+-]?(?:\d+\.?\d*|\.\d+))(?:([eE][+-]?\d{1,3})|([KMGTPE]i|[numkMGTPE]))?\Z", re.ASCII)
 _SUFFIX = {
@@ -45,6 +45,20 @@ def parse_exactly(text: str, *, field: str) -> Decimal:
     return Decimal(number + (exponent or "")) * _SUFFIX.get(suffix or "", Decimal(1))
 
 
+def format_size(amount_bytes: int) -> str:
+    """Formats memory so that any manifest or flag accepts it, such as "4Gi" or "81079Mi". For messages that compare or advise.
+
+    It rounds down to whole MiB, so a printed limit or free amount fits. Pass a request through `round_up_to_mib` first.
+    """
+    mib = amount_bytes // MIB
+    return f"{mib // 1024}Gi" if mib and not mib % 1024 else f"{mib}Mi"
+
+
+def round_up_to_mib(amount_bytes: int) -> int:
+    """Returns the bytes that a share of this size consumes: the scheduler allocates whole MiB."""
+    return -(-amount_bytes // MIB) * MIB
+
+
 def shown_bytes(amount: Decimal | int) -> str:
     """An amount of memory for a message: "8192Mi", or "8192 bytes" if it is not a whole number of Mi.
 
@@ -56,5 +70,5 @@ def shown_bytes(amount: Decimal | int) -> str:
 
 
 def shown_gib(amount_bytes: int) -> str:
-    """Formats an amount of memory in GiB, such as "79.6 GiB"."""
+    """Formats memory for a table or a description, such as "79.6 GiB". It is rounded, so never compare or advise with it."""
     return f"{amount_bytes / GIB:.1f} GiB"
