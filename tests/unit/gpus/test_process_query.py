@@ -9,6 +9,7 @@ import pytest
 
 from vgpu_simulator.node.folders import build_node
 from vgpu_testkit.node.nvml_scenario import hear_once
+from vgpu_testkit.nvidia.desktop import graphics_process
 
 QUERY = """
     import os, pathlib
@@ -47,18 +48,17 @@ def test_unknown_processes_are_an_error(
 
 
 def test_process_that_computes_and_renders_counts_once(tmp_path: Path, native: Path) -> None:
-    """The mock has no graphics processes, so the test lists its compute process a second time."""
     node = build_node(tmp_path / "node", native=native)
-    node.update_nvml(lambda state: state["gpus"][1].update(used_mib=6000, processes=[{"pid": 41, "used_mib": 5000}]))
+    node.update_nvml(lambda state: state["gpus"][1].update(used_mib=1000))
     program = """
-        import pathlib, pynvml
+        import pathlib
         from vgpu_gpus.nvml import use
         from vgpu_gpus.nvml.library import NvmlLibrary
-        pynvml.nvmlDeviceGetGraphicsRunningProcesses_v3 = pynvml.nvmlDeviceGetComputeRunningProcesses_v3
         library = NvmlLibrary(pathlib.Path(sys.argv[1]).parents[4] / "driver")
         library.open()
         memory = use.ProcessQuery(library).memory("GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000001")
         tell([memory.used_bytes >> 20, {pid: used >> 20 for pid, used in memory.bytes_by_pid.items()}])
     """
 
-    assert hear_once(node, program) == [6000, {"41": 5000}]
+    with graphics_process(node, native, mib=5000, gpu=1, also_computes=True) as process:
+        assert hear_once(node, program) == [6000, {str(process.pid): 5000}]

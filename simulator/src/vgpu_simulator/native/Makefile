@@ -59,6 +59,10 @@ all: $(OUT)/cuda-shell
 $(OUT)/cuda-shell: driver/cuda_shell.c $(HEADERS) | $(OUT)
 	$(BUILD) driver/cuda_shell.c -ldl && $(PUBLISH)
 
+all: $(OUT)/graphics-shell
+$(OUT)/graphics-shell: driver/graphics_shell.c cuda/ledger.c $(HEADERS) | $(OUT)
+	$(BUILD) driver/graphics_shell.c cuda/ledger.c && $(PUBLISH)
+
 $(OUT)/device-client: $(CLIENT) $(HEADERS) | $(OUT)
 	$(BUILD) -static $(CLIENT) && $(PUBLISH)
 

@@ -18,8 +18,9 @@
 #include <unistd.h>
 
 /* An offset has the minor, 8 bits for the MIG device, 24 random bits for the process (PIDs repeat across namespaces), and room for
- * 4 TiB. With UTILIZATION_ROWS added to the minor, the length is a percentage instead, and the 8 bits are 1 for an MPS client. */
-enum { PROCESS_SHIFT = 22, PLACE_SHIFT = 46, GPU_SHIFT = 54, UTILIZATION_ROWS = 256 };
+ * 4 TiB. With UTILIZATION_ROWS added to the minor, the length is a percentage instead, and the 8 bits are 1 for an MPS client.
+ * Below FIRST_MIG_PLACE, the 8 bits of memory are the type of a process on the whole GPU. */
+enum { PROCESS_SHIFT = 22, PLACE_SHIFT = 46, GPU_SHIFT = 54, UTILIZATION_ROWS = 256, FIRST_MIG_PLACE = 8 };
 
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 static int file = -1;
@@ -67,12 +68,17 @@ static bool set_entry(uint64_t row, unsigned place, uint64_t length)
 
 static unsigned place_of(const struct mig_device *mig)
 {
-    return mig == NULL ? 0 : (unsigned)((mig->gpu_instance + 1) << 3 | mig->compute_instance);
+    return mig == NULL ? COMPUTE : (unsigned)((mig->gpu_instance + 1) << 3 | mig->compute_instance);
 }
 
 bool ledger_hold(uint64_t minor, const struct mig_device *mig, uint64_t mib)
 {
     return set_entry(minor, place_of(mig), mib);
+}
+
+bool ledger_hold_as(uint64_t minor, enum process_type type, uint64_t mib)
+{
+    return set_entry(minor, type, mib);
 }
 
 bool ledger_is_used(uint64_t minor, const struct mig_device *mig)
@@ -94,9 +100,11 @@ static void add_memory(struct gpu *gpu, const struct flock *entry)
     gpu->used_mib += (uint64_t)entry->l_len;
     if (entry->l_pid <= 0 || gpu->process_count == MAX_PROCESSES)
         return;
+    bool is_mig = place >= FIRST_MIG_PLACE;
+    gpu->process_types[gpu->process_count] = is_mig ? COMPUTE : (enum process_type)place;
     gpu->loads[gpu->process_count] = (nvmlProcessUtilizationSample_t){.pid = (unsigned)entry->l_pid};
     gpu->processes[gpu->process_count++] = (nvmlProcessInfo_t){(unsigned)entry->l_pid, (uint64_t)entry->l_len << 20,
-        place == 0 ? NVML_NO_INSTANCE : (place >> 3) - 1, place == 0 ? NVML_NO_INSTANCE : place & 7};
+        is_mig ? (place >> 3) - 1 : NVML_NO_INSTANCE, is_mig ? place & 7 : NVML_NO_INSTANCE};
 }
 
 static void add_utilization(struct gpu *gpu, const struct flock *entry)

@@ -10,13 +10,16 @@ void ledger_open(const char *library);
 /* Records that this process now holds `mib` of the GPU with this minor, in the MIG device `mig` unless that is NULL. */
 bool ledger_hold(uint64_t minor, const struct mig_device *mig, uint64_t mib);
 
-/* Whether a process in any PID namespace holds memory in this MIG device, or for NULL in the whole GPU. */
+/* The same for a process of any type on the whole GPU. */
+bool ledger_hold_as(uint64_t minor, enum process_type type, uint64_t mib);
+
+/* Whether a CUDA process in any PID namespace holds memory in this MIG device, or for NULL in the whole GPU. */
 bool ledger_is_used(uint64_t minor, const struct mig_device *mig);
 
 /* Records the percentage of recent time in which this process ran kernels on the GPU with this minor. */
 void ledger_set_utilization(uint64_t minor, bool is_mps_client, unsigned percent);
 
-/* Adds the memory and utilization of all CUDA processes to `gpu`, and lists those that the caller's PID namespace contains. */
+/* Adds the memory and utilization of all processes to `gpu`, and lists those that the caller's PID namespace contains. */
 void ledger_add_to(struct gpu *gpu);
 
 #endif

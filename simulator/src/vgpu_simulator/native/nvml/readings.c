@@ -103,16 +103,17 @@ EXPORT nvmlReturn_t nvmlDeviceGetBAR1MemoryInfo(nvmlDevice_t device, nvmlBAR1Mem
 }
 
 /* As NVML does it: a list that does not fit answers its size and INSUFFICIENT_SIZE, an empty one always fits. */
-EXPORT nvmlReturn_t nvmlDeviceGetComputeRunningProcesses_v3(nvmlDevice_t device, unsigned *count, nvmlProcessInfo_t *processes)
+static nvmlReturn_t list_processes(const char *function, enum process_type type, nvmlDevice_t device, unsigned *count,
+                                   nvmlProcessInfo_t *processes)
 {
     struct gpu gpu;
     struct mig_device mig;
-    nvmlReturn_t status = gate_either(__func__, device, count, &gpu, &mig);
+    nvmlReturn_t status = gate_either(function, device, count, &gpu, &mig);
     if (status != NVML_SUCCESS)
         return status;
     unsigned found = 0;
     for (unsigned i = 0; i < gpu.process_count; i++)
-        if (is_on(&gpu.processes[i], &mig))
+        if (is_on(&gpu.processes[i], &mig) && (gpu.process_types[i] == type || gpu.process_types[i] == COMPUTE_AND_GRAPHICS))
             gpu.processes[found++] = gpu.processes[i];
     unsigned room = *count;
     *count = found;
@@ -125,16 +126,14 @@ EXPORT nvmlReturn_t nvmlDeviceGetComputeRunningProcesses_v3(nvmlDevice_t device,
     return NVML_SUCCESS;
 }
 
-/* Every process of the mock is a compute process. */
+EXPORT nvmlReturn_t nvmlDeviceGetComputeRunningProcesses_v3(nvmlDevice_t device, unsigned *count, nvmlProcessInfo_t *processes)
+{
+    return list_processes(__func__, COMPUTE, device, count, processes);
+}
+
 EXPORT nvmlReturn_t nvmlDeviceGetGraphicsRunningProcesses_v3(nvmlDevice_t device, unsigned *count, nvmlProcessInfo_t *processes)
 {
-    (void)processes;
-    struct gpu gpu;
-    struct mig_device mig;
-    nvmlReturn_t status = gate_either(__func__, device, count, &gpu, &mig);
-    if (status == NVML_SUCCESS)
-        *count = 0;
-    return status;
+    return list_processes(__func__, GRAPHICS, device, count, processes);
 }
 
 /* The enforcement library calls the first version of both lists, whose entries have no MIG instance. */
@@ -143,19 +142,24 @@ struct process_v1 {
     unsigned long long used_gpu_memory;
 };
 
-EXPORT nvmlReturn_t nvmlDeviceGetComputeRunningProcesses(nvmlDevice_t device, unsigned *count, struct process_v1 *processes)
+static nvmlReturn_t list_v1(nvmlReturn_t list(nvmlDevice_t, unsigned *, nvmlProcessInfo_t *), nvmlDevice_t device, unsigned *count,
+                            struct process_v1 *processes)
 {
     nvmlProcessInfo_t found[MAX_PROCESSES];
-    nvmlReturn_t status = nvmlDeviceGetComputeRunningProcesses_v3(device, count, processes == NULL ? NULL : found);
+    nvmlReturn_t status = list(device, count, processes == NULL ? NULL : found);
     for (unsigned i = 0; status == NVML_SUCCESS && i < *count; i++)
         processes[i] = (struct process_v1){found[i].pid, found[i].used_gpu_memory};
     return status;
 }
 
+EXPORT nvmlReturn_t nvmlDeviceGetComputeRunningProcesses(nvmlDevice_t device, unsigned *count, struct process_v1 *processes)
+{
+    return list_v1(nvmlDeviceGetComputeRunningProcesses_v3, device, count, processes);
+}
+
 EXPORT nvmlReturn_t nvmlDeviceGetGraphicsRunningProcesses(nvmlDevice_t device, unsigned *count, struct process_v1 *processes)
 {
-    (void)processes;
-    return nvmlDeviceGetGraphicsRunningProcesses_v3(device, count, NULL);
+    return list_v1(nvmlDeviceGetGraphicsRunningProcesses_v3, device, count, processes);
 }
 
 EXPORT nvmlReturn_t nvmlDeviceGetEccMode(nvmlDevice_t device, unsigned *current, unsigned *pending)

@@ -36,6 +36,7 @@ enum { MAX_GPUS = 32, MAX_PROCESSES = 64, MAX_FAULTS = 64, MAX_EVENTS = 1024, TE
 enum { MAX_NVLINKS = 36 };
 enum { DEFAULT_MODE, EXCLUSIVE_THREAD, PROHIBITED, EXCLUSIVE_PROCESS }; /* compute modes */
 enum { MAX_MIG_PROFILES = 32, MAX_MIG_DEVICES = 16 };
+enum process_type { COMPUTE, GRAPHICS, COMPUTE_AND_GRAPHICS };
 
 struct bus_address {
     unsigned domain, bus, device, function;
@@ -88,6 +89,7 @@ struct gpu {
     unsigned process_count;
     nvmlProcessInfo_t processes[MAX_PROCESSES];
     nvmlProcessUtilizationSample_t loads[MAX_PROCESSES]; /* of the same processes */
+    enum process_type process_types[MAX_PROCESSES];      /* likewise; see driver/graphics_shell.c */
     unsigned hidden_count;
     unsigned char hidden_percents[MAX_PROCESSES]; /* the utilization of CUDA processes in other PID namespaces */
     unsigned ancestor_count, nvlink_count;

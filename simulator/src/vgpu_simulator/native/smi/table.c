@@ -58,15 +58,16 @@ static void put_mig_devices(const struct view *view)
         }
 }
 
-static void put_process(unsigned index, const nvmlProcessInfo_t *process)
+static void put_process(unsigned index, const nvmlProcessInfo_t *process, enum process_type type)
 {
+    static const char *const types[] = {[COMPUTE] = "C", [GRAPHICS] = "G", [COMPUTE_AND_GRAPHICS] = "C+G"};
     char path[32], name[32];
     snprintf(path, sizeof path, "/proc/%u/comm", process->pid);
     FILE *file = fopen(path, "re");
     bool has_name = file != NULL && fscanf(file, "%31[^\n]", name) == 1;
     if (file != NULL)
         fclose(file);
-    printf("| %4u   N/A  N/A %9u      C   %-41s %7lluMiB |\n", index, process->pid, has_name ? name : "-",
+    printf("| %4u   N/A  N/A %9u    %3s   %-41s %7lluMiB |\n", index, process->pid, types[type], has_name ? name : "-",
            (number)process->used_gpu_memory >> 20);
 }
 
@@ -98,7 +99,7 @@ void table_print(const struct view *view)
     unsigned process_count = 0;
     for (unsigned i = 0; i < view->count; i++)
         for (unsigned j = 0; j < view->gpus[i].gpu->process_count; j++, process_count++)
-            put_process(i, &view->gpus[i].gpu->processes[j]);
+            put_process(i, &view->gpus[i].gpu->processes[j], view->gpus[i].gpu->process_types[j]);
     if (process_count == 0)
         printf("|  No running processes found                                                             |\n");
     printf("+" WIDE "+\n");
