@@ -26,6 +26,7 @@ from vgpu_nri.ledger.files import ContainerFiles
 from vgpu_nri.ledger.ledger import Ledger
 from vgpu_nri.partitions_client import PartitionsClient
 from vgpu_nri.plugin_service import SessionDependencies
+from vgpu_nri.runtime.identity import NodeRuntime
 from vgpu_nri.runtime.reconnect import LinkTiming, RuntimeLink
 from vgpu_nri.runtime.succession import HandoverServer, Standby
 from vgpu_nri.telemetry import Telemetry
@@ -71,6 +72,7 @@ async def serve(config: Config, stop: asyncio.Event, *, timing: Timing) -> None:
             telemetry=telemetry,
             clock=time.perf_counter,
             boottime_ns=boottime.boottime_ns,
+            node_runtime=NodeRuntime(config.runtime_pod_uid, config.confirmed_session) if config.runtime_pod_uid else None,
         )
         lease = Lease(client, ledger=ledger, telemetry=telemetry, pace=timing.pace)
         link = RuntimeLink(config.nri_socket, surroundings=surroundings, lease=lease, health=health, timing=timing.link)

@@ -11,7 +11,7 @@ from vgpu_daemon import options, sockets
 from vgpu_daemon.keeper import DescriptorStore
 
 PROG: Final = "vgpu-nri-plugin"
-OPTIONS = (options.RUN_DIR, options.NRI_SOCKET, options.HTTP_LISTEN)
+OPTIONS = (options.RUN_DIR, options.NRI_SOCKET, options.RUNTIME_POD_UID, options.HTTP_LISTEN)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -20,6 +20,7 @@ class Config:
 
     run_dir: Path
     nri_socket: str
+    runtime_pod_uid: str = ""
     http_listen: str = ""
     deposit: DescriptorStore | None = None
 
@@ -51,6 +52,11 @@ class Config:
         return self.run_dir / "containers"
 
     @property
+    def confirmed_session(self) -> Path:
+        """A file that names the last session with the node's own runtime. See `runtime.identity`."""
+        return self.run_dir / "nri-plugin.confirmed-session"
+
+    @property
     def episode(self) -> Path:
         """A file that exists after nri-plugin has failed its liveness probe because it had no session. See `health`."""
         return self.run_dir / "nri-plugin.no-session"
@@ -66,6 +72,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
     config = Config(
         run_dir=Path(values["run-dir"]),
         nri_socket=values["nri-socket"],
+        runtime_pod_uid=values["runtime-pod-uid"],
         http_listen=values["http-listen"],
         deposit=DescriptorStore.of_supervisor(environ),
     )

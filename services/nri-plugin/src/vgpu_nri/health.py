@@ -20,6 +20,7 @@ class Phase(Enum):
         "stopping Terminating pods (kubectl get pods -A -o wide), or is slow because the node is short of CPU or disk bandwidth"
     )
     SYNCHRONIZED = "synchronized"
+    FOREIGN = "another container runtime has taken the NRI socket"
     CLOSED = "the session ended"
     PAUSED = "nri-plugin has paused reconnecting to the runtime"
 
@@ -55,8 +56,14 @@ class Health:
         self._reachable_since = None
 
     def connected(self) -> None:
-        self._enter(Phase.CONNECTED, "")
-        self._note_reachable()
+        if self._phase is not Phase.FOREIGN:  # That reason holds until the new connection disproves it.
+            self._enter(Phase.CONNECTED, "")
+            self._note_reachable()
+
+    def foreign(self, detail: str) -> None:
+        """Records that the runtime on the socket is not the node's. A restart of this process would not help."""
+        self._enter(Phase.FOREIGN, detail)
+        self._reachable_since = None
 
     def held_up(self) -> None:
         """Records that the runtime is waiting for its running calls. A restart of this process would not help."""

@@ -32,7 +32,7 @@ class LeaseTiming:
 
     renew_s: float = 2.0
     first_retry_s: float = 0.2
-    longest_retry_s: float = 2.0
+    longest_retry_s: float = 0.8  # dra-plugin prepares no claim until an attempt succeeds
 
 
 class Lease:

@@ -23,6 +23,7 @@ from vgpu_nri.ledger.ledger import Ledger
 from vgpu_nri.partitions_client import PartitionsClient
 from vgpu_nri.protocol.session import Session
 from vgpu_nri.protocol.ttrpc.envelope import Request, Response
+from vgpu_nri.runtime.identity import NodeRuntime
 from vgpu_nri.telemetry import HookCall, Telemetry
 from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed, VgpuError
 
@@ -46,13 +47,17 @@ _LABELS = {"CreateContainer": "create", "StartContainer": "start", "StopContaine
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SessionDependencies:
-    """What all sessions of the process share. `clock` is in seconds, and is used only to measure durations."""
+    """What all sessions of the process share. `clock` is in seconds, and is used only to measure durations.
+
+    Without `node_runtime`, as outside a pod, any runtime is served.
+    """
 
     partitions: PartitionsClient
     ledger: Ledger
     telemetry: Telemetry
     clock: Callable[[], float]
     boottime_ns: Callable[[], int]
+    node_runtime: NodeRuntime | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,12 +65,13 @@ class SessionCallbacks:
     """The callbacks of a session's service.
 
     `synchronized`: the runtime has sent its whole list of containers. `late`: our response to that list may be too late.
-    `shutdown`: the runtime is closing the session.
+    `shutdown`: the runtime is closing the session. `foreign`: its list shows that it is not the node's runtime.
     """
 
     synchronized: Callable[[], None]
     late: Callable[[], None]
     shutdown: Callable[[], None]
+    foreign: Callable[[], None] = lambda: None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,6 +104,7 @@ class PluginService:
         self._clock = surroundings.clock
         self._boottime_ns = surroundings.boottime_ns
         self._notices = notices
+        self._unconfirmed = surroundings.node_runtime  # None once the runtime has listed our pod
         self._methods: dict[str, Callable[[bytes], _Done | _Pending]] = {
             "Configure": self._configure,
             "Synchronize": self._synchronize,
@@ -163,12 +170,18 @@ class PluginService:
     def _synchronize(self, payload: bytes) -> _Done:
         """Responds at once, because NRI 0.6 never calls a plugin again after a late response. `lease` informs dra-plugin."""
         containers, has_more = wire.decode_synchronize(payload)
+        if self._unconfirmed and wire.lists_pod(payload, self._unconfirmed.pod_uid):
+            self._unconfirmed.confirm(self._session)
+            self._unconfirmed = None
         if has_more:
             self._session.add_part(containers)
             return _Done(hook="synchronize", payload=wire.MORE_PARTS)
-        whole = self._session.finish(containers, at_ns=self._boottime_ns())
-        self._ledger.synchronize(hook_rules.live_containers(whole), session_id=self._session.id)
-        self._notices.synchronized()
+        if self._unconfirmed:  # With this list, dra-plugin would release the partitions of running containers.
+            self._notices.foreign()
+        else:
+            whole = self._session.finish(containers, at_ns=self._boottime_ns())
+            self._ledger.synchronize(hook_rules.live_containers(whole), session_id=self._session.id)
+            self._notices.synchronized()
         return _Done(hook="synchronize", payload=wire.EMPTY)
 
     def _shutdown(self, _: bytes) -> _Done:

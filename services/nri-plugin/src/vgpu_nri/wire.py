@@ -68,6 +68,11 @@ def decode_synchronize(payload: bytes) -> tuple[tuple[VgpuContainer, ...], bool]
     ), request.more
 
 
+def lists_pod(payload: bytes, pod_uid: str) -> bool:
+    """Whether one part of the runtime's list has the pod."""
+    return any(pod.uid == pod_uid for pod in _parse(nri.SynchronizeRequest, payload).pods)
+
+
 def encode_listed(container: VgpuContainer) -> bytes:
     """The runtime's list with only this container, as `decode_synchronize` reads it."""
     pod = container.pod

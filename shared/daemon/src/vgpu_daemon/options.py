@@ -41,6 +41,9 @@ CONTAINER_LOGS = Option(
 )
 CDI_DIR = Option("cdi-dir", "/var/run/cdi", "directory from which the container runtime reads CDI specs")
 NRI_SOCKET = Option("nri-socket", "/var/run/nri/nri.sock", "NRI socket of the container runtime")
+RUNTIME_POD_UID = Option(
+    "runtime-pod-uid", "", "UID of this pod; a runtime on --nri-socket that does not run it is rejected; empty: serve any runtime"
+)
 DRIVER_ROOT = Option("driver-root", "/", "root directory of the NVIDIA driver, as seen by this process")
 HOST_DRIVER_ROOT = Option("host-driver-root", "", "--driver-root as seen by the container runtime; empty: the same path")
 DEV_ROOT = Option("dev-root", "/dev", "directory of the GPU device nodes, as seen by this process")

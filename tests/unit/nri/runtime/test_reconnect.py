@@ -64,6 +64,7 @@ async def test_log_names_the_timeout_only_if_the_runtime_closed_the_connection_w
             await bench.until_page(config, "/readyz", "waiting for NRI synchronization")
 
     reasons = {line["event"]: line["reason"] for line in lines if line["event"].startswith("runtime ")}
+    assert reasons.pop("runtime unreachable") == Mentions("is NRI enabled")  # at the start
     assert reasons.pop("runtime is waiting for its running calls") == Mentions("Terminating pods", "short of CPU")
     assert reasons == ({} if restarts else {"runtime dropped nri-plugin": Mentions("raise plugin_request_timeout")})
 
@@ -101,34 +102,6 @@ async def test_plugin_finds_a_runtime_that_comes_up_later(dra: FakePartitions, c
 
             assert await bench.page(config, "/readyz") == "ok\n"
             assert await bench.page(config, "/livez") == "ok\n"
-
-
-async def test_absent_runtime_is_dialled_briskly_at_first_and_then_by_the_slow_schedule(
-    dra: FakePartitions, config: Config, timing: app.Timing
-) -> None:
-    slow = LinkTiming(first_retry_s=60.0, longest_retry_s=60.0, brisk_retry_s=0.01, brisk_for_s=0.3)
-    async with bench.running(config, app.Timing(link=slow, pace=timing.pace)):
-        await bench.until_page(config, "/readyz", "the runtime cannot be reached: NRI socket")
-        async with runtime_end.listening(Path(config.nri_socket)) as runtime:
-            await (await runtime.accept()).attach()
-            await dra.wait_for("RenewSession")
-        # A session that ends soon after its beginning is met slowly: the runtime answers, and fails.
-        await bench.until_page(config, "/metrics", 'vgpu_nri_closes_total{reason="runtime_closed"} 1.0')
-        assert "vgpu_nri_reconnects_total 0.0" in await bench.page(config, "/metrics")
-
-    async with bench.running(config, app.Timing(link=replace(slow, brisk_for_s=0.0), pace=timing.pace)):
-        await bench.until_page(config, "/metrics", 'vgpu_nri_closes_total{reason="unreachable"} 1.0')
-
-
-async def test_runtime_that_ends_after_a_lasting_session_is_dialled_briskly(
-    dra: FakePartitions, config: Config, timing: app.Timing
-) -> None:
-    lasting = LinkTiming(first_retry_s=60.0, longest_retry_s=60.0, brisk_retry_s=0.01, stable_s=0.0)
-    async with bench.running(config, app.Timing(link=lasting, pace=timing.pace)):
-        for _ in range(2):
-            async with runtime_end.listening(Path(config.nri_socket)) as runtime:
-                await (await runtime.accept()).attach()
-                await dra.wait_for("RenewSession")
 
 
 async def test_runtime_that_closes_the_connection_before_its_list_is_distinguished(

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import socket
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
@@ -13,13 +13,14 @@ from typing import Any
 import structlog
 
 from vgpu_daemon import backoff, waiting
+from vgpu_daemon.faults import Fault
 from vgpu_nri import wire
 from vgpu_nri.health import Health, Phase
 from vgpu_nri.lease import Lease
 from vgpu_nri.plugin_service import PluginService, SessionCallbacks, SessionDependencies
 from vgpu_nri.protocol.session import PLUGIN_INDEX, PLUGIN_NAME, Session, State
 from vgpu_nri.protocol.ttrpc.envelope import Request
-from vgpu_nri.runtime import transport
+from vgpu_nri.runtime import identity, transport
 from vgpu_nri.runtime.succession import HandoverServer, InheritedSession
 from vgpu_nri.runtime.transport import Closed, CloseReason, RuntimeConnection
 from vgpu_state.errors import VgpuError
@@ -43,9 +44,10 @@ class LinkTiming:
     container. If that takes longer than `held_up_s`, /readyz reports it.
 
     After a restart of the runtime, containers can be created before this process has reconnected, and so without a partition. So
-    for `brisk_for_s` after startup or after a session closed, a missing socket is retried every `brisk_retry_s`. That costs the
-    runtime nothing. If the runtime is unavailable for longer, or accepts a connection and then fails, the backoff grows from
-    `first_retry_s` to `longest_retry_s`.
+    the socket is polled every `brisk_retry_s`, which costs the runtime nothing. If a runtime accepts connections and then fails,
+    the backoff grows from `first_retry_s` to `longest_retry_s`. A pause ends as soon as that runtime exits or loses the socket.
+
+    `confirm_s` closes an inherited session with an unchecked runtime, if that makes no call.
 
     Some pods crash containerd 2 while it sends its containers to a plugin, and again whenever it restarts and a plugin connects.
     After two consecutive crashes, this process waits for `crash_pause_s`, so that the node stays usable.
@@ -57,7 +59,8 @@ class LinkTiming:
     first_retry_s: float = backoff.FIRST_S
     longest_retry_s: float = backoff.LONGEST_S
     brisk_retry_s: float = 0.2
-    brisk_for_s: float = 10.0
+    brisk_for_s: float = 10.0  # Deprecated: it has no effect.
+    confirm_s: float = 30.0
     crash_pause_s: float = 600.0
 
 
@@ -80,9 +83,10 @@ class RuntimeLink:
         self._timing = timing
         self._session = Session()
         self._trunk: RuntimeConnection | None = None
-        self._fast_retries_until = float("-inf")
+        self._runtime: identity.RuntimeInstance | None = None  # the socket's listener when the last session began
+        self._foreign = Fault()
         self._has_ended_early = False  # whether the last session closed before the runtime had sent its list of containers
-        self._closed_by: tuple[int, int] | None = None  # the `_runtime_instance` that closed the last, synchronized session
+        self._closed_by: identity.RuntimeInstance | None = None  # the runtime that closed the last, synchronized session
         self._crashes = 0
         self._may_connect = True
 
@@ -91,25 +95,33 @@ class RuntimeLink:
         self._successors = successors
         clock, telemetry = self._surroundings.clock, self._surroundings.telemetry
         delays = self._delays()
-        self._fast_retries_until = clock() + self._timing.brisk_for_s
         self._surroundings.ledger.restore(session_id=inheritance.session.id if inheritance else 0)
         while True:
             if self._crashes >= _MAX_CRASHES:
                 await self._pause_after_crashes()
+            session, connection = await self._open_session(inheritance)
             started_s = clock()
-            closed = await self._run_session(inheritance)
+            closed = await self._run_session(session, connection)
             inheritance = None
             lived_s = clock() - started_s
             pause_s = next(delays)
             if lived_s >= self._timing.stable_s:
                 delays = self._delays()
                 pause_s = self._timing.brisk_retry_s
-            if closed.reason is not CloseReason.UNREACHABLE:
-                self._fast_retries_until = clock() + self._timing.brisk_for_s
-            telemetry.closes.labels(closed.reason.value).inc()
-            self._log_end(closed, lived_s=lived_s, pause_s=pause_s)
-            await asyncio.sleep(pause_s)
+            self._report_end(closed, lived_s=lived_s, pause_s=pause_s)
+            await self._back_off(pause_s)
+            if self._has_ended_early and not self._is_same_runtime():
+                self._crashes += 1
             telemetry.reconnects.inc()
+
+    async def _back_off(self, pause_s: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(pause_s):
+                while self._is_same_runtime():  # noqa: ASYNC110 - no event reports a listener's exit
+                    await asyncio.sleep(self._timing.brisk_retry_s)
+
+    def _is_same_runtime(self) -> bool:
+        return identity.find_instance(self._socket_path) == self._runtime
 
     async def _pause_after_crashes(self) -> None:
         pause_s = self._timing.crash_pause_s
@@ -147,28 +159,31 @@ class RuntimeLink:
             "undelivered_releases": {key: stage.value for key, stage in self._surroundings.ledger.undelivered.items()},
         }
 
-    def _log_end(self, closed: Closed, *, lived_s: float, pause_s: float) -> None:
-        log_fields = {"socket": self._socket_path, "reason": closed.detail, "next_try_s": pause_s}
-        if closed.reason is CloseReason.UNREACHABLE:
-            _log.warning("runtime unreachable", **log_fields)
+    def _report_end(self, closed: Closed, *, lived_s: float, pause_s: float) -> None:
+        self._surroundings.telemetry.closes.labels(closed.reason.value).inc()
+        log_fields = {"socket": self._socket_path, "reason": closed.detail}
+        if closed.reason is CloseReason.FOREIGN_RUNTIME:
+            self._health.foreign(closed.detail)
+            if self._foreign.begins(closed.detail):
+                _log.error("runtime rejected", **log_fields)
             return
-        _log.warning("session ended", status=closed.reason.value, lived_s=round(lived_s, 1), **log_fields)
+        self._foreign.end()
+        self._health.closed(closed.detail)
+        _log.warning("session ended", status=closed.reason.value, lived_s=round(lived_s, 1), next_try_s=pause_s, **log_fields)
 
     def _delays(self) -> Iterator[float]:
         return backoff.delays_s(first_s=self._timing.first_retry_s, longest_s=self._timing.longest_retry_s)
 
-    async def _run_session(self, inheritance: InheritedSession | None) -> Closed:
-        if inheritance is None:
-            try:
-                sock = await self._dial()
-            except OSError as exc:
-                return Closed(reason=CloseReason.UNREACHABLE, detail=self._note_unreachable(exc))
-            session = Session()
-            self._health.connected()
-        else:
-            session, sock = inheritance.session, inheritance.connection
-            _log.info("connection taken over", socket=self._socket_path, session=session.id)
-        runtime = _runtime_instance(self._socket_path)
+    async def _open_session(self, inheritance: InheritedSession | None) -> tuple[Session, socket.socket]:
+        if inheritance is not None:
+            _log.info("connection taken over", socket=self._socket_path, session=inheritance.session.id)
+            return inheritance.session, inheritance.connection
+        connection = await self._dial()
+        self._health.connected()
+        return Session(), connection
+
+    async def _run_session(self, session: Session, sock: socket.socket) -> Closed:
+        runtime = self._runtime = identity.find_instance(self._socket_path)
         if runtime is not None and runtime == self._closed_by:
             _log.error("runtime dropped nri-plugin", socket=self._socket_path, reason=_DROPPED)
         self._session = session
@@ -177,12 +192,14 @@ class RuntimeLink:
             synchronized=synchronized.set,
             late=partial(self._close_soon, CloseReason.NOT_SYNCHRONIZED, "nri-plugin responded to Synchronize too late"),
             shutdown=partial(self._close_soon, CloseReason.SHUTDOWN, "the runtime called Shutdown"),
+            foreign=partial(self._reject, session, sock),
         )
         service = PluginService(session, surroundings=self._surroundings, notices=notices)
         async with asyncio.TaskGroup() as tasks:
             torn = partial(self._note_torn, session, sock)
             trunk = self._trunk = RuntimeConnection(sock, serve=service.serve, spawn=tasks.create_task, torn=torn)
             tending = tasks.create_task(self._maintain_session(trunk, session, synchronized), name="session")
+            confirming = tasks.create_task(self._confirm_inherited(trunk, session), name="confirmation")
             try:
                 closed = await trunk.wait_closed()
             except asyncio.CancelledError:
@@ -199,33 +216,40 @@ class RuntimeLink:
                 closed = replace(closed, detail=f"{closed.detail} before it had sent its list of containers; {_ADVICE}")
             else:
                 self._crashes = 0
-            self._health.closed(closed.detail)
-            for task in (tending, *trunk.in_flight):
+            for task in (tending, confirming, *trunk.in_flight):
                 task.cancel()
         return closed
 
     async def _dial(self) -> socket.socket:
+        outage = Fault()
         while True:
             if not self._may_connect:
                 self._health.paused("its container is terminating")
                 await asyncio.Event().wait()
             try:
                 return await transport.dial(self._socket_path)
-            except (ConnectionRefusedError, FileNotFoundError) as exc:
-                if self._has_ended_early:
-                    self._has_ended_early = False
-                    self._crashes += 1
-                    if self._crashes >= _MAX_CRASHES:
-                        raise
-                if self._surroundings.clock() >= self._fast_retries_until:
-                    raise
-                self._note_unreachable(exc)
+            except OSError as exc:
+                detail = f"NRI socket {self._socket_path}: {exc.strerror or exc}; is NRI enabled in the runtime?"
+            if outage.begins(detail):
+                self._health.unreachable(detail)
+                self._surroundings.telemetry.closes.labels(CloseReason.UNREACHABLE.value).inc()
+                _log.warning("runtime unreachable", socket=self._socket_path, reason=detail)
             await asyncio.sleep(self._timing.brisk_retry_s)
 
-    def _note_unreachable(self, error: OSError) -> str:
-        detail = f"NRI socket {self._socket_path}: {error.strerror or error}; is NRI enabled in the runtime?"
-        self._health.unreachable(detail)
-        return detail
+    async def _confirm_inherited(self, trunk: RuntimeConnection, session: Session) -> None:
+        """Checks the runtime of a session whose list went to an instance that served any runtime.
+
+        Only a new connection gets the list again, and can stall the node. The node's runtime needs none: it identifies itself by
+        reporting that the predecessor's container has stopped.
+        """
+        node_runtime = self._surroundings.node_runtime
+        if node_runtime is None or session.state is not State.SYNCHRONIZED or node_runtime.is_confirmed(session):
+            return
+        if await waiting.is_set_within(trunk.has_received, self._timing.confirm_s):
+            node_runtime.confirm(session)
+        elif self._may_connect:
+            detail = "the runtime has made no call since the handover; reconnecting to check that it runs this pod"
+            trunk.close(CloseReason.UNCONFIRMED, detail)
 
     async def _maintain_session(self, trunk: RuntimeConnection, session: Session, synchronized: asyncio.Event) -> None:
         if session.state is not State.SYNCHRONIZED:
@@ -284,16 +308,10 @@ class RuntimeLink:
         elif session.state is State.SYNCHRONIZED:
             self._successors.offer(session, connection)
 
+    def _reject(self, session: Session, connection: socket.socket) -> None:
+        self._close_soon(CloseReason.FOREIGN_RUNTIME, identity.describe_foreign(session, connection, self._socket_path))
+
     def _close_soon(self, reason: CloseReason, detail: str) -> None:
         """Closes the session after the current answer has been written."""
         if self._trunk is not None:
             asyncio.get_running_loop().call_soon(self._trunk.close, reason, detail)
-
-
-def _runtime_instance(socket_path: str) -> tuple[int, int] | None:
-    """Returns a value that changes when the runtime restarts, since it then creates its socket again. None without a socket."""
-    try:
-        status = os.stat(socket_path)
-    except OSError:
-        return None
-    return status.st_ino, status.st_mtime_ns

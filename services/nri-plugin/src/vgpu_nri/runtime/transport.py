@@ -34,6 +34,8 @@ class CloseReason(StrEnum):
     REGISTRATION_REFUSED = "registration_refused"
     NOT_SYNCHRONIZED = "not_synchronized"
     SHUTDOWN = "shutdown"
+    FOREIGN_RUNTIME = "foreign_runtime"
+    UNCONFIRMED = "unconfirmed"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,7 +82,7 @@ class RuntimeConnection:
         self._spawn = spawn
         self._torn = torn
         self._is_torn = False
-        self._has_received = False
+        self.has_received = asyncio.Event()
         self._mux = mux.MuxReader()
         self._server = ServerConnection()
         self._client = ClientConnection()
@@ -145,7 +147,7 @@ class RuntimeConnection:
                         self._deliver(response_event)
         except ProtocolViolation as exc:
             self.close(CloseReason.PROTOCOL_VIOLATION, str(exc))
-        self._has_received = True
+        self.has_received.set()
         self._settle()
 
     def _settle(self) -> None:
@@ -169,7 +171,7 @@ class RuntimeConnection:
             case RequestMalformed(stream_id=stream_id, reason=reason):
                 self._respond(stream_id, Response(code=_INVALID_ARGUMENT, message=reason))
             case RequestReceived(stream_id=stream_id, request=request):
-                if not self._has_received:  # the call has waited in the socket, and used up some of its time
+                if not self.has_received.is_set():  # the call has waited in the socket, and used up some of its time
                     request = replace(request, timeout_ns=request.timeout_ns // 2)
                 answer = self._serve(request)
                 if isinstance(answer, Response):
