@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from vgpu_testkit.helm import CHART, HOLD_TOLERATION, HelmFailed, Object, enabled, helm, template
+from vgpu_testkit.helm import CHART, DRAIN_TOLERATIONS, HOLD_TOLERATION, HelmFailed, Object, enabled, helm, template
 
 pytestmark = pytest.mark.render
 
@@ -184,7 +184,8 @@ def test_pod_settings_reach_the_workloads_and_the_hooks() -> None:
     for key in ("DaemonSet/vgpu-manager", "Deployment/vgpu-webhook", "Job/vgpu-label-namespace", "Pod/vgpu-test"):
         pod = objects[key]["spec"].get("template", objects[key])
         assert (pod["metadata"]["labels"]["team"], pod["metadata"]["annotations"]["env"]) == ("1", "no")
-        assert pod["spec"].items() >= (spec | {"tolerations": [*spec["tolerations"], HOLD_TOLERATION]}).items()
+        drains = DRAIN_TOLERATIONS if key.startswith("DaemonSet") else []
+        assert pod["spec"].items() >= (spec | {"tolerations": [*spec["tolerations"], HOLD_TOLERATION, *drains]}).items()
         assert re.fullmatch(
             r"example.com/vgpu-[a-z-]+:7 Always", "{image} {imagePullPolicy}".format(**pod["spec"]["containers"][0])
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from vgpu_state import __version__
-from vgpu_testkit.helm import CHART, HOLD_TOLERATION, Object, enabled, helm, template
+from vgpu_testkit.helm import CHART, DRAIN_TOLERATIONS, HOLD_TOLERATION, Object, enabled, helm, template
 
 pytestmark = pytest.mark.render
 
@@ -44,7 +44,8 @@ def _scheduling(word: str) -> Object:
 
 def _scheduled(word: str) -> Object:
     """The fields of a pod whose values are `_scheduling(word)`."""
-    return _scheduling(word) | {"tolerations": [{"key": word, "operator": "Exists"}, HOLD_TOLERATION]}
+    drains = [] if word == "vgpu-webhook" else DRAIN_TOLERATIONS
+    return _scheduling(word) | {"tolerations": [{"key": word, "operator": "Exists"}, HOLD_TOLERATION, *drains]}
 
 
 def test_a_workload_s_own_scheduling_values_replace_the_common_ones() -> None:

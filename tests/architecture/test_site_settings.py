@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import yaml
 
-from vgpu_testkit.helm import HOLD_TOLERATION
+from vgpu_testkit.helm import DRAIN_TOLERATIONS, HOLD_TOLERATION
 
 pytestmark = pytest.mark.render
 
@@ -177,7 +177,8 @@ def test_all_pods_tolerate_the_taint_and_node_pods_follow_the_selector(changed: 
 
     for name, pod in pods.items():
         others = [toleration for toleration in pod["tolerations"] if not toleration.get("key", "").startswith("startup-taint.")]
-        assert others in ([{"key": "dedicated", "operator": "Exists"}, HOLD_TOLERATION], [{"operator": "Exists"}]), name
+        drains = [] if name in ("vgpu-controller", "vgpu-webhook") else DRAIN_TOLERATIONS
+        assert others in ([{"key": "dedicated", "operator": "Exists"}, HOLD_TOLERATION, *drains], [{"operator": "Exists"}]), name
     for name in ("vgpu-controller", "vgpu-webhook"):
         assert pods.pop(name)["nodeSelector"] == {"kubernetes.io/os": "linux"}
     for name, pod in pods.items():
@@ -205,7 +206,7 @@ def test_empty_values_remove_the_defaults(overlay: Overlay) -> None:
     )
 
     assert _values(objects, at="runtimeClassName") == set()
-    assert [pod["tolerations"] for pod in _pods(objects).values()] == [[HOLD_TOLERATION]]
+    assert [pod["tolerations"] for pod in _pods(objects).values()] == [[HOLD_TOLERATION, *DRAIN_TOLERATIONS]]
     assert len(_values(objects, at=r"validations\.expression", matching="runtimeClassName")) == 1
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.helm import HOLD_TOLERATION, Object, enabled, parse_objects, template
+from vgpu_testkit.helm import DRAIN_TOLERATIONS, HOLD_TOLERATION, Object, enabled, parse_objects, template
 from vgpu_testkit.overlays import build_overlay
 
 pytestmark = pytest.mark.render
@@ -36,9 +36,12 @@ def _node_verbs(objects: dict[str, Object]) -> list[str]:
 @pytest.mark.parametrize(
     ("site", "of_monitor"),
     [
-        ({}, [{"key": "nvidia.com/gpu", "operator": "Exists", "effect": "NoSchedule"}, HOLD_TOLERATION, _OURS]),
-        ({"tolerations": [_USERS]}, [_USERS, HOLD_TOLERATION, _OURS]),
-        ({"tolerations": []}, [HOLD_TOLERATION, _OURS]),
+        (
+            {},
+            [{"key": "nvidia.com/gpu", "operator": "Exists", "effect": "NoSchedule"}, HOLD_TOLERATION, *DRAIN_TOLERATIONS, _OURS],
+        ),
+        ({"tolerations": [_USERS]}, [_USERS, HOLD_TOLERATION, *DRAIN_TOLERATIONS, _OURS]),
+        ({"tolerations": []}, [HOLD_TOLERATION, *DRAIN_TOLERATIONS, _OURS]),
     ],
 )
 def test_every_daemon_set_tolerates_it_in_both_forms(tmp_path: Path, site: Object, of_monitor: list[Object]) -> None:
@@ -56,7 +59,7 @@ def test_a_workloads_own_helm_tolerations_keep_it() -> None:
 
     found = _tolerations(template(enabled(*_COMPONENTS) | own))
 
-    assert found == {name: [_USERS, HOLD_TOLERATION, _OURS] for name in _ALL}
+    assert found == {name: [_USERS, HOLD_TOLERATION, *DRAIN_TOLERATIONS, _OURS] for name in _ALL}
 
 
 def test_the_simulator_tolerates_it(tmp_path: Path) -> None:
@@ -76,7 +79,7 @@ def test_the_install_hook_runs_in_a_cluster_that_has_only_tainted_nodes(values: 
 def test_base_gets_it_too(tmp_path: Path) -> None:
     built = parse_objects(build_overlay(tmp_path, "startup-taint", on="base").stdout)
 
-    assert _tolerations(built) == {"vgpu-manager": [HOLD_TOLERATION, _OURS]}
+    assert _tolerations(built) == {"vgpu-manager": [HOLD_TOLERATION, *DRAIN_TOLERATIONS, _OURS]}
 
 
 @pytest.mark.parametrize(

@@ -44,7 +44,8 @@ runtimeClassName: null
 nodeSelector: {}
 # For the DaemonSets, in addition to the selector.
 affinity: {}
-# Replaces the tolerations for nvidia.com/gpu and CriticalAddonsOnly. The pods always tolerate the taint of a preemption.
+# Replaces the tolerations for nvidia.com/gpu and CriticalAddonsOnly. The pods always tolerate the taint of a preemption, and the
+# DaemonSets those with which Karpenter and Cluster Autoscaler drain a node.
 tolerations: null
 # Replaces the system priority classes, in all DaemonSets and the webhook.
 priorityClassName: ""

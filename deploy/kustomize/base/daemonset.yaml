@@ -35,9 +35,11 @@ spec:
       # dra-plugin reads the GPUs through NVML, for which its device cgroup must allow /dev/nvidia*. NVIDIA's container runtime
       # allows that without a privileged container. For nodes without that runtime use components/without-nvidia-runtime.
       runtimeClassName: nvidia
-      # Otherwise an update during a preemption would remove this pod from the held node, without a successor.
+      # Otherwise an update during a preemption or an autoscaler's drain would remove this pod from the node, without a successor.
       tolerations:
         - {key: status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption, operator: Exists}
+        - {key: karpenter.sh/disrupted, operator: Exists}
+        - {key: ToBeDeletedByClusterAutoscaler, operator: Exists}
       # registry needs the PIDs of processes in other containers. In a PID namespace of its own the kernel would tell it 0
       # instead. dra-plugin gets host PIDs from the container runtime, and looks them up in the host's /proc.
       hostPID: true

@@ -33,6 +33,8 @@ spec:
         - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
         - {key: CriticalAddonsOnly, operator: Exists}
         - {key: status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption, operator: Exists}
+        - {key: karpenter.sh/disrupted, operator: Exists}
+        - {key: ToBeDeletedByClusterAutoscaler, operator: Exists}
       terminationGracePeriodSeconds: 30
       securityContext:
         # kubelet's directory, the CDI directory and the records of claims belong to root. All capabilities of root are dropped.

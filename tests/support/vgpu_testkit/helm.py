@@ -17,6 +17,8 @@ CHART = Path(__file__).parents[3] / "deploy/helm/vgpu"
 MAJORS = (3, 4)
 HOLD_TOLERATION = {"key": "status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption", "operator": "Exists"}
 """Every pod of the product has it."""
+DRAIN_TOLERATIONS = [{"key": key, "operator": "Exists"} for key in ("karpenter.sh/disrupted", "ToBeDeletedByClusterAutoscaler")]
+"""Every DaemonSet has them, after that one."""
 _HOOK_HASH = re.compile(r"-[0-9a-f]{8}$")
 
 Object = dict[str, Any]

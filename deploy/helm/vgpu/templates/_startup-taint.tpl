@@ -1,10 +1,5 @@
 {{/* What the component startup-taint adds to the pods of a GPU node. Without it, these add nothing. */}}
 
-{{/* (context): a list item for default tolerations, at an indentation of 8. */}}
-{{- define "vgpu.startupToleration" }}
-  {{- range include "vgpu.withStartupToleration" (list . "[]") | fromJsonArray }}{{ print "- " (toJson .) | nindent 8 }}{{ end }}
-{{- end }}
-
 {{/* (context, tolerations as JSON): the same list with ours. */}}
 {{- define "vgpu.withStartupToleration" }}
   {{- if include "vgpu.has" (list (first .) "startup-taint") }}

@@ -49,12 +49,12 @@ spec:
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       tolerations:
-        {{- with include "vgpu.tolerations" (list $own .Values) }} {{ include "vgpu.withStartupToleration" (list $ .) }}
+        {{- with include "vgpu.tolerations" (list $own .Values) }} {{ include "vgpu.withDaemonSetTolerations" (list $ .) }}
         {{- else }}
         - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
         - {key: CriticalAddonsOnly, operator: Exists}
         - {{ include "vgpu.holdToleration" . }}
-        {{- include "vgpu.startupToleration" . }}
+        {{- include "vgpu.daemonSetTolerations" . }}
         {{- end }}
       priorityClassName: {{ $own.priorityClassName | default .Values.priorityClassName | default "system-node-critical" | quote }}
       {{- with include "vgpu.runtimeClass" (list . $privileged) }}

@@ -45,7 +45,7 @@ spec:
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       tolerations:
-        {{- with include "vgpu.tolerations" (list $own) }} {{ include "vgpu.withStartupToleration" (list $ .) }}
+        {{- with include "vgpu.tolerations" (list $own) }} {{ include "vgpu.withDaemonSetTolerations" (list $ .) }}
         {{- else }}
         - {operator: Exists}
         {{- end }}

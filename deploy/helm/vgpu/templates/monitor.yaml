@@ -50,11 +50,11 @@ spec:
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       tolerations:
-        {{- with include "vgpu.tolerations" (list $own .Values) }} {{ include "vgpu.withStartupToleration" (list $ .) }}
+        {{- with include "vgpu.tolerations" (list $own .Values) }} {{ include "vgpu.withDaemonSetTolerations" (list $ .) }}
         {{- else }}
         - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
         - {{ include "vgpu.holdToleration" . }}
-        {{- include "vgpu.startupToleration" . }}
+        {{- include "vgpu.daemonSetTolerations" . }}
         {{- end }}
       {{- with $own.priorityClassName | default .Values.priorityClassName }}
       priorityClassName: {{ quote . }}

@@ -34,6 +34,8 @@ spec:
       tolerations:
         - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
         - {key: status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption, operator: Exists}
+        - {key: karpenter.sh/disrupted, operator: Exists}
+        - {key: ToBeDeletedByClusterAutoscaler, operator: Exists}
       terminationGracePeriodSeconds: 5
       securityContext:
         # The records of claims belong to root. All capabilities of root are dropped.

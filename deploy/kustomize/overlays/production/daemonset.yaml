@@ -16,3 +16,5 @@ spec:
         - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
         - {key: CriticalAddonsOnly, operator: Exists}
         - {key: status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption, operator: Exists}
+        - {key: karpenter.sh/disrupted, operator: Exists}
+        - {key: ToBeDeletedByClusterAutoscaler, operator: Exists}

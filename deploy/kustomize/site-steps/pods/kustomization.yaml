@@ -30,6 +30,10 @@ patches:
       - op: add
         path: /spec/template/spec/tolerations/-
         value: {key: status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption, operator: Exists}
+  - target: {name: vgpu-(manager|monitor|device-plugin|mps|gpu-setup), annotationSelector: "vgpu-site,tolerations!=unset"}
+    patch: |
+      - {op: add, path: /spec/template/spec/tolerations/-, value: {key: karpenter.sh/disrupted, operator: Exists}}
+      - {op: add, path: /spec/template/spec/tolerations/-, value: {key: ToBeDeletedByClusterAutoscaler, operator: Exists}}
   - target: {labelSelector: manager.nvidia.com/startup-taint, annotationSelector: "vgpu-site,tolerations!=unset"}
     patch: |
       - op: add
