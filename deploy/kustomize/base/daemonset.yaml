@@ -142,6 +142,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: VGPU_HTTP_LISTEN, value: "$(POD_IP):9402"}
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}
+            # nri-plugin serves only the runtime that runs this pod. Docker's containerd can take the same NRI socket.
+            - name: VGPU_RUNTIME_POD_UID
+              valueFrom: {fieldRef: {fieldPath: metadata.uid}}
           ports:
             - {name: http-nri, containerPort: 9402}
           startupProbe:
@@ -182,6 +185,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: VGPU_HTTP_LISTEN, value: "$(POD_IP):9404"}
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}
+            - name: VGPU_RUNTIME_POD_UID
+              valueFrom: {fieldRef: {fieldPath: metadata.uid}}
           ports:
             - {name: http-nri-spare, containerPort: 9404}
           startupProbe:

@@ -214,6 +214,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: VGPU_HTTP_LISTEN, value: "$(POD_IP):9402"}
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}
+            - name: VGPU_RUNTIME_POD_UID
+              valueFrom: {fieldRef: {fieldPath: metadata.uid}}
           ports:
             - {name: http-nri, containerPort: 9402}
           {{- include "vgpu.probes" 9402 | nindent 10 }}
@@ -240,6 +242,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: VGPU_HTTP_LISTEN, value: "$(POD_IP):9404"}
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}
+            - name: VGPU_RUNTIME_POD_UID
+              valueFrom: {fieldRef: {fieldPath: metadata.uid}}
           ports:
             - {name: http-nri-spare, containerPort: 9404}
           {{- include "vgpu.probes" 9404 | nindent 10 }}
