@@ -42,11 +42,11 @@ def plan_fillers(
         if own is None or own not in types or own.pool not in by_name:
             continue
         gpu_count = types[own].gpu_count
-        if filler := plan_filler(room, by_name[own.pool], placeholders, gpu_count=gpu_count, starting_gpus=starting[own.pool]):
+        if filler := build_filler(room, by_name[own.pool], placeholders, gpu_count=gpu_count, starting_gpus=starting[own.pool]):
             yield filler
 
 
-def plan_filler(
+def build_filler(
     room: Room, pool: NodePool, placeholders: Iterable[Document], *, gpu_count: int, starting_gpus: int
 ) -> Document | None:
     """Returns the filler for a node with `gpu_count` GPUs, or None if the node delays no launch.
