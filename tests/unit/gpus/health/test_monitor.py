@@ -17,6 +17,7 @@ from vgpu_gpus.health.monitor import HealthMonitor, MonitorEventHandler
 from vgpu_gpus.health.values import Condition, DeviceHealth, NodeHealth, ReportedHealth
 from vgpu_gpus.readings import Event, EventKind, GpuSnapshot, Reading
 from vgpu_gpus.xids import XidList, XidRules
+from vgpu_state import durable
 from vgpu_testkit.dra.values import INVENTORY, MIG
 from vgpu_testkit.virtual_time import VirtualTime
 
@@ -173,6 +174,44 @@ async def test_a_disk_that_hangs_keeps_no_taint_back_and_gets_it_later(
         task.cancel()
 
     assert stored.gpus[GPU2].critical_xid == 79
+
+
+@pytest.mark.parametrize("stall_s", [0, 60], ids=["control", "stalled"])
+async def test_late_write_takes_one_thread_and_leaves_the_current_state(monitor, file, virtual_time, monkeypatch, stall_s):
+    """The GPU is lost, and returns while that is still being written."""
+    workers, writing, resumed, write = Workers(), threading.Event(), threading.Event(), durable.replace_file
+
+    def write_late(*arguments, **options) -> None:
+        writing.set()
+        assert resumed.wait(60)
+        write(*arguments, **options)
+
+    task = asyncio.create_task(monitor.serve(lambda _: Silence(), workers, on_change=Told().report, look_soon=lambda: None))
+    monitor.looked(LOOK)
+    await virtual_time.advance(10)
+    monkeypatch.setattr(durable, "replace_file", write_late)
+    monitor.unreachable("NVML error")
+    await asyncio.to_thread(writing.wait)
+    with virtual_time.threads_blocked():
+        for _ in range(stall_s // 10):
+            await virtual_time.advance(10)
+            monitor.unreachable("NVML error")
+    for _ in range(10):
+        monitor.looked(LOOK)
+    await _occupy(workers, threads=3)
+
+    resumed.set()
+    await _occupy(workers, threads=4)
+    await virtual_time.advance(1)
+    task.cancel()
+
+    assert (file.load().taints, monitor.taints()) == ({}, {})
+
+
+async def _occupy(workers: Workers, *, threads: int) -> None:
+    """Returns once this many of Prepare's threads are free at the same time."""
+    barrier = threading.Barrier(threads, timeout=60)
+    await asyncio.gather(*(workers.run(barrier.wait) for _ in range(threads)))
 
 
 async def test_failed_write_is_retried_after_the_next_poll(

@@ -286,8 +286,8 @@ class HealthMonitor:
             return
         try:
             async with asyncio.timeout(_SAVE_S):
-                saved = await workers.run(lambda: self._file.save(lambda: self._node))
-            self._saved = encoding.encode_health(saved)
+                # With a queue, a disk that hangs takes one of the threads, and not one for each attempt.
+                await workers.run(self._write, queues=("health file",))
             self._unsaved.end()
         except (VgpuError, TimeoutError) as exc:
             # The next poll of the GPUs triggers another attempt.
@@ -295,6 +295,11 @@ class HealthMonitor:
             reason = str(exc) or f"the disk has not responded for {_SAVE_S:g} s"
             if self._unsaved.begins(reason):
                 _log.error("failed to save GPU health state", reason=reason)
+
+    def _write(self) -> None:
+        """Writes until the file is current. It runs on a thread, and continues after `_save` has stopped waiting."""
+        while encoding.encode_health(self._node) != self._saved:
+            self._saved = encoding.encode_health(self._file.save(lambda: self._node))
 
     def _report(self, on_change: Callable[[NodeHealth, NodeHealth], None]) -> None:
         before, self._reported = self._reported, self._node
