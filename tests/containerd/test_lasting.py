@@ -81,6 +81,26 @@ async def test_altered_limits_are_counted_and_left_alone(node: VgpuNode) -> None
     assert (synchronized["drifted"], synchronized["unbound"]) == ([altered], [])
 
 
+async def test_containers_are_unchecked_while_nvml_is_late_and_compared_when_it_responds(node: VgpuNode) -> None:
+    claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
+    container = await node.cri.run_container(await node.run_pod(), node.spec(claim))
+    dra = node.stack.dra
+    dra.kill()
+    dra.timers.clear()  # the shipped deadlines
+    node.stack.node.hang("*")
+
+    async def last_comparison_has_unchecked(*containers: str) -> bool:
+        calls = [call for call in await dra.debug("calls") if call["operation"] == "synchronize"]
+        return bool(calls) and calls[-1]["unchecked"] == list(containers)
+
+    dra.start()
+    await until(lambda: last_comparison_has_unchecked(container), "the container is unchecked")
+    node.stack.node.hang()
+    await until(last_comparison_has_unchecked, "the container is compared")
+
+    assert await _faults(node) == {"unbound": 0, "drifted": 0}
+
+
 async def test_container_whose_binding_is_lost_is_counted(node: VgpuNode) -> None:
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
     pod = await node.run_pod()

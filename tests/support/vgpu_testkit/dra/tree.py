@@ -24,6 +24,7 @@ from vgpu_dra.wiring import startup
 from vgpu_dra.wiring.node_state import NodeState
 from vgpu_gpus.driver_files import NodePaths
 from vgpu_gpus.inventory import Inventory
+from vgpu_gpus.watch import GpusUnknown
 from vgpu_kube.allocation import AllocatedResult, Allocation
 from vgpu_state import container_abi
 from vgpu_state.claims import Binding, PodRef, PreparedGpu, PreparedResult, PreparedVgpu
@@ -67,7 +68,7 @@ class DraTree:
 
     root: Path
     now_s: float = 1000.0
-    inventory: Inventory = INVENTORY
+    inventory: Inventory | None = INVENTORY  # None until NVML has responded
     has_driver_limits: bool = False
 
     def __post_init__(self) -> None:
@@ -103,7 +104,7 @@ class DraTree:
         self.procfs = Procfs(proc_root=self.proc, cgroup_root=self.cgroups)
         support = DriverSupport(self.cgroups, is_enabled=self.has_driver_limits)
         self.node = Node(
-            agent=self.agent, rules=RULES, paths=paths, boot_id=boot_id, inventory=lambda: self.inventory, driver_support=support
+            agent=self.agent, rules=RULES, paths=paths, boot_id=boot_id, inventory=self._known_gpus, driver_support=support
         )
         self.ledger = Ledger()
         state = self._state(self.tree)
@@ -112,6 +113,11 @@ class DraTree:
         self.synchronization = state.synchronization
         self.eager_bindings = state.eager_bindings
         self.claims = state.claims
+
+    def _known_gpus(self) -> Inventory:
+        if self.inventory is None:
+            raise GpusUnknown("the GPUs of this node are not known")
+        return self.inventory
 
     def _state(self, tree: ClaimsTree, *, procfs: Procfs | None = None, ledger: Ledger | None = None) -> NodeState:
         return NodeState(

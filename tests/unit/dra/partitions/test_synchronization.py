@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
+
+import pytest
 
 from vgpu_dra.partitions.policy.create_check import ContainerFacts
 from vgpu_dra.partitions.values import AssignedPartition, ListedContainer
+from vgpu_state.files import vgpu_config
 from vgpu_state.ids import RuntimeId
 from vgpu_testkit.dra.tree import DraTree
 from vgpu_testkit.dra.values import (
@@ -20,6 +23,8 @@ from vgpu_testkit.dra.values import (
     SESSION,
     h100,
 )
+
+RENUMBERED = replace(INVENTORY, gpus=(replace(h100(5), index=0), h100(1)))
 
 
 def test_synchronize_tells_the_containers_that_run_without_a_binding(node: DraTree, facts: ContainerFacts) -> None:
@@ -70,13 +75,73 @@ def test_malformed_grants_mark_their_container_as_drifted(node: DraTree, facts: 
     assert found.drifted == (RUNTIME_ID,)
 
 
-def test_gpu_that_moved_to_another_index_is_drift(node: DraTree, facts: ContainerFacts) -> None:
+def _verdict(node: DraTree, facts: ContainerFacts, pid: int = 0) -> list[str]:
+    found = node.synchronization.synchronize(SESSION, [ListedContainer(runtime_id=RUNTIME_ID, facts=facts, pid=pid)])
+    return [name for name, containers in asdict(found).items() if containers]
+
+
+def _rewrite_limits(node: DraTree, *, shares_loads: bool = False, **changes: int) -> None:
+    file = Path(node.agent.limits(CLAIM_UID, PARTITION))
+    limits = vgpu_config.decode_limits(file.read_bytes())
+    slots = {index: replace(slot, **changes) for index, slot in limits.slots.items()}
+    file.write_bytes(vgpu_config.encode_limits(replace(limits, slots=slots), shares_loads=shares_loads))
+
+
+@pytest.mark.parametrize(
+    ("inventory", "if_correct", "if_changed"),
+    [
+        pytest.param(INVENTORY, [], ["drifted"], id="control"),
+        pytest.param(RENUMBERED, [], ["drifted"], id="renumbered"),
+        pytest.param(replace(INVENTORY, cuda_version=None), [], ["drifted"], id="unknown CUDA version"),
+        pytest.param(replace(INVENTORY, gpus=(h100(1),)), ["unchecked"], ["unchecked"], id="GPU missing"),
+        pytest.param(None, ["unchecked"], ["unchecked"], id="GPUs unknown"),
+    ],
+)
+def test_only_limits_that_are_known_to_differ_are_drift(node, facts, inventory, if_correct, if_changed) -> None:
     node.partitions.ensure(facts, session=SESSION)
-    node.inventory = replace(INVENTORY, gpus=(replace(h100(5), index=0), h100(1)))
+    node.inventory = inventory
 
-    found = node.synchronization.synchronize(SESSION, [ListedContainer(runtime_id=RUNTIME_ID, facts=facts)])
+    assert _verdict(node, facts) == if_correct
+    _rewrite_limits(node, memory_bytes=1 << 40)
+    assert _verdict(node, facts) == if_changed
 
-    assert found.drifted == (RUNTIME_ID,)
+
+def test_renumbered_gpu_is_drift_if_the_container_reads_shared_utilization(node: DraTree, facts: ContainerFacts) -> None:
+    node.partitions.ensure(facts, session=SESSION)
+    _rewrite_limits(node, shares_loads=True)
+    assert _verdict(node, facts) == []
+
+    node.inventory = RENUMBERED
+
+    assert _verdict(node, facts) == ["drifted"]
+
+
+def test_missing_limits_file_is_drift_although_the_gpus_are_unknown(node: DraTree, facts: ContainerFacts) -> None:
+    node.partitions.ensure(facts, session=SESSION)
+    Path(node.agent.limits(CLAIM_UID, PARTITION)).unlink()
+    node.inventory = None
+
+    assert _verdict(node, facts) == ["drifted"]
+
+
+def test_container_of_a_quarantined_claim_is_unchecked(node: DraTree, facts: ContainerFacts, start) -> None:
+    start(node.partitions.ensure(facts, session=SESSION), RUNTIME_ID)
+    node.partitions.record_start(RUNTIME_ID, 41)
+    Path(node.agent.record(CLAIM_UID)).write_text("{")
+    node.restart()
+
+    assert _verdict(node, facts, pid=41) == ["unchecked"]
+
+
+def test_comparison_is_outdated_once_an_unchecked_container_can_be_checked(node: DraTree, facts: ContainerFacts) -> None:
+    node.partitions.ensure(facts, session=SESSION)
+    node.inventory = None
+    assert (_verdict(node, facts), node.synchronization.is_outdated) == (["unchecked"], False)
+
+    node.inventory = INVENTORY
+
+    assert node.synchronization.is_outdated
+    assert (_verdict(node, facts), node.synchronization.is_outdated) == ([], False)
 
 
 def test_binding_of_an_earlier_session_whose_container_is_gone_is_released(

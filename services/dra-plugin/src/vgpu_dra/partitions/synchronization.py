@@ -1,11 +1,13 @@
 """The call Synchronize: compares the runtime's list of live containers with the bindings.
 
 Starts that were missed while nri-plugin was unavailable are recorded. Other differences are reported, not repaired.
+A container that cannot be compared counts neither as correct nor as wrong, and is compared again when the GPUs change.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection
+from dataclasses import replace
 
 import structlog
 
@@ -17,9 +19,11 @@ from vgpu_dra.partitions.policy.create_check import ContainerFacts
 from vgpu_dra.partitions.values import ListedContainer, SynchronizeResult
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
+from vgpu_gpus.inventory import Inventory
 from vgpu_state.claims import HolderState
-from vgpu_state.errors import VgpuError
+from vgpu_state.errors import NotReady, VgpuError
 from vgpu_state.files import vgpu_config
+from vgpu_state.files.vgpu_config import Limits, LimitsUnusable
 from vgpu_state.ids import ClaimUid, RuntimeId
 
 _log = structlog.get_logger()
@@ -36,6 +40,13 @@ class Synchronization:
         self._holders = holders
         self._files = files
         self._node = node
+        self._has_unchecked = False
+        self._compared_gpus: Inventory | None = None
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether the last comparison left a container unchecked, and the GPUs have changed or become known since."""
+        return self._has_unchecked and self._known_gpus() != self._compared_gpus
 
     def synchronize(self, session: int, replayed: Collection[ListedContainer]) -> SynchronizeResult:
         """Compares the live containers that the runtime reports with the bindings.
@@ -43,6 +54,7 @@ class Synchronization:
         Releases containers of earlier sessions that the runtime does not list and that have no process. Records starts that
         happened while no plugin was connected, and binds containers that were created on an eager partition in that time.
         """
+        gpus = self._known_gpus()
         present = {listed.runtime_id for listed in replayed}
         released = sorted(
             binding.runtime_id
@@ -57,40 +69,32 @@ class Synchronization:
         self.partitions.note_synchronized(session)
         # A container may have exited since the runtime listed it.
         living = [listed for listed in replayed if listed.pid == 0 or self._holders.has_process(listed.runtime_id, listed.pid)]
-        running_first = sorted(living, key=lambda listed: listed.pid == 0)
-        bound = [
-            listed
-            for listed in running_first
-            if self._ledger.find(listed.runtime_id) is not None or self._try_adopt(listed, session)
-        ]
-        known = {listed.runtime_id for listed in bound}
-        # A container that has not started is not reported, because it cannot start without a binding.
-        unbound = tuple(sorted(listed.runtime_id for listed in living if listed.pid and listed.runtime_id not in known))
-        unrecorded = self._record_missed_starts(bound)
-        drifted = tuple(
-            sorted(listed.runtime_id for listed in bound if listed.runtime_id in unrecorded or self.has_drifted(listed))
+        unbound, drifted, unchecked = [], [], []
+        for listed in sorted(living, key=lambda listed: listed.pid == 0):  # running containers get their partitions first
+            try:
+                self._check_not_quarantined(listed)
+                if self._ledger.find(listed.runtime_id) is None and not self._try_adopt(listed, session):
+                    if listed.pid:  # one that has not started cannot start without a binding
+                        unbound.append(listed.runtime_id)
+                elif not self._record_missed_start(listed) or self._limits_differ(listed):
+                    drifted.append(listed.runtime_id)
+            except VgpuError as exc:
+                unchecked.append(listed.runtime_id)
+                _log.warning("limits not checked", container_id=listed.runtime_id, reason=str(exc))
+        self._has_unchecked, self._compared_gpus = bool(unchecked), gpus
+        return SynchronizeResult(
+            unbound=tuple(sorted(unbound)),
+            drifted=tuple(sorted(drifted)),
+            released=tuple(released),
+            unchecked=tuple(sorted(unchecked)),
         )
-        return SynchronizeResult(unbound=unbound, drifted=drifted, released=tuple(released))
 
     def has_drifted(self, container: ListedContainer) -> bool:
-        """Whether the container's limits file differs from what its grants and extensions give, or the grants are malformed."""
-        held = self._ledger.find(container.runtime_id)
-        if held is None or container.facts is None:
-            return True
-        granted = self._holders.granted(held)
-        if not granted:
-            return True
-        assigner = assigners.assigner_of(granted[0].record)
+        """Whether the container's limits file is known to differ from its grants and extensions, or the grants are malformed."""
         try:
-            limits = assigner.limits(held.binding, granted, inventory=self._node.inventory(), ratios=self._node.rules.ratios)
-            # A container keeps the source of GPU utilization that it was created with, so both encodings are accepted.
-            expected = [vgpu_config.encode_limits(limits, shares_loads=shares_loads) for shares_loads in (False, True)]
-            if not self._ledger.extensions_of(held.uid) and self._files.read_limits(held.uid, held.name) in expected:
-                return False
-            with self._ledger.claim(held.uid):  # a resize may be in progress
-                return not any(self.partitions.limits.matches(held, created) for created in expected)
+            return self._limits_differ(container)
         except VgpuError:
-            return True
+            return False
 
     def adopt(self, facts: ContainerFacts, session: int) -> None:
         """Binds a container that was created without NRI to its eager partition.
@@ -103,6 +107,17 @@ class Synchronization:
         if all(self._is_eager(grant.claim_uid) for grant in facts.grants):
             self.partitions.ensure(facts, session=session)
 
+    def _known_gpus(self) -> Inventory | None:
+        try:
+            return self._node.inventory()
+        except NotReady:
+            return None
+
+    def _check_not_quarantined(self, container: ListedContainer) -> None:
+        for grant in container.facts.grants if container.facts else ():
+            if grant.claim_uid in self._ledger.quarantined:
+                raise NotReady(f"claim {grant.claim_uid} is quarantined")
+
     def _try_adopt(self, container: ListedContainer, session: int) -> bool:
         facts = container.facts
         if facts is None:
@@ -114,6 +129,8 @@ class Synchronization:
             return False
         try:
             self.adopt(facts, session)
+        except NotReady:
+            raise
         except VgpuError as exc:
             log("container not bound", **log_fields, reason=str(exc))
         return self._ledger.find(container.runtime_id) is not None
@@ -134,16 +151,54 @@ class Synchronization:
         record = self._ledger.records.get(uid)
         return record is not None and assigners.assigner_of(record).keeps_directory
 
-    def _record_missed_starts(self, bound: Collection[ListedContainer]) -> frozenset[RuntimeId]:
-        """Records the start of each running container that has none. Returns the containers that were rejected."""
-        # References do not count: a failure may have left one without the binding in the home claim.
-        own = [binding for _, _, binding in self._ledger.all_bindings() if binding.home is None]
-        started = {binding.runtime_id for binding in own if binding.is_started or binding.state is HolderState.STOPPED}
-        unrecorded = set()
-        for container in [listed for listed in bound if listed.pid and listed.runtime_id not in started]:
-            try:
-                self.partitions.record_start(container.runtime_id, container.pid)
-            except VgpuError as exc:
-                unrecorded.add(container.runtime_id)
-                _log.error("missed start not recorded", container_id=container.runtime_id, reason=str(exc))
-        return frozenset(unrecorded)
+    def _record_missed_start(self, container: ListedContainer) -> bool:
+        """Records the start of a running container that has none. Returns False if it is rejected, or cannot be stored.
+
+        Raises:
+            NotReady: the start cannot be validated now.
+        """
+        binding = self.partitions.binding_of(container.runtime_id)
+        if not container.pid or (binding and (binding.is_started or binding.state is HolderState.STOPPED)):
+            return True
+        try:
+            self.partitions.record_start(container.runtime_id, container.pid)
+        except NotReady:
+            raise
+        except VgpuError as exc:
+            _log.error("missed start not recorded", container_id=container.runtime_id, reason=str(exc))
+            return False
+        return True
+
+    def _limits_differ(self, container: ListedContainer) -> bool:
+        """Compares the limits file with the container's grants and extensions. Raises VgpuError if it cannot."""
+        held = self._ledger.find(container.runtime_id)
+        if held is None or container.facts is None or not (granted := self._holders.granted(held)):
+            return True
+        content = self._files.read_limits(held.uid, held.name) or b""
+        try:
+            found = vgpu_config.decode_limits(content)
+        except LimitsUnusable:
+            return True
+        inventory, assigner = self._node.inventory(), assigners.assigner_of(granted[0].record)
+        limits = assigner.limits(held.binding, granted, inventory=inventory, ratios=self._node.rules.ratios)
+        expected = _equivalent_files(limits, found=found)
+        if not self._ledger.extensions_of(held.uid) and content in expected:
+            return False
+        for index, slot in found.slots.items():
+            if vgpu_config.was_rewritten(content, index) and all(gpu.uuid != slot.uuid for gpu in inventory.gpus):
+                raise NotReady(f"the attached GPU {slot.uuid} is not known")
+        with self._ledger.claim(held.uid):  # a resize may be in progress
+            return not any(self.partitions.limits.matches(held, created) for created in expected)
+
+
+def _equivalent_files(limits: Limits, *, found: Limits) -> tuple[bytes, bytes]:
+    """Returns the files that enforce `limits`, with and without shared utilization: a container keeps its own setting.
+
+    The library finds its slot by UUID, so a slot may be where it is in `found`. Only shared utilization is read by NVML's
+    index. The versions in the header limit nothing.
+    """
+    current = replace(limits, driver_version=found.driver_version, cuda_version=found.cuda_version)
+    index_by_uuid = {slot.uuid: index for index, slot in found.slots.items()}
+    moved = {index_by_uuid[slot.uuid]: slot for slot in limits.slots.values() if slot.uuid in index_by_uuid}
+    by_uuid = replace(current, slots=moved) if len(moved) == len(limits.slots) else current
+    return vgpu_config.encode_limits(current, shares_loads=True), vgpu_config.encode_limits(by_uuid)

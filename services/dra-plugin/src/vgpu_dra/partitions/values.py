@@ -51,8 +51,10 @@ class SynchronizeResult:
     """What Synchronize found.
 
     `unbound` containers run without a binding. `drifted` ones have other limits or mounts than they were given.
+    `unchecked` ones cannot be compared, because their GPU is unknown, their claim is quarantined, or the disk failed.
     """
 
     unbound: tuple[RuntimeId, ...]
     drifted: tuple[RuntimeId, ...]
     released: tuple[RuntimeId, ...]
+    unchecked: tuple[RuntimeId, ...] = ()

@@ -176,6 +176,7 @@ class PartitionsService:
                 "unbound": list(comparison.unbound),
                 "drifted": list(comparison.drifted),
                 "released": list(comparison.released),
+                "unchecked": list(comparison.unchecked),
             },
         )
         self._lease.renew(request.session, is_synchronized=True)
@@ -190,7 +191,8 @@ class PartitionsService:
         self._note_runtime(request)
         is_known = request.session == self._state.synchronized_session != 0
         self._lease.renew(request.session, is_synchronized=is_known and request.synchronized_since != 0)
-        return partitions.RenewSessionResponse(is_known=is_known)
+        # nri-plugin sends its containers again if the session is not known.
+        return partitions.RenewSessionResponse(is_known=is_known and not self._synchronization.is_outdated)
 
     def __mapping__(self) -> dict[str, Handler]:
         return {
