@@ -144,12 +144,23 @@ async def test_of_more_than_a_thousand_dra_plugin_chooses_which_are_listed(
         await reread.refresh()
 
     assert [request.pids for request in dra.requests] == [list(range(1, 1002))] * 2
-    assert node.recorded(ONE) == (7, 1200)
+    assert node.recorded(ONE) == (7, 1200, *range(9103, 10101))
     assert metrics.registry.get_sample_value("vgpu_pid_lists_cut_total") == 2.0
     assert (_count(metrics, "changed"), _count(metrics, "same")) == (1.0, 1.0)
     assert [(line["event"], line["processes"]) for line in logged if line["log_level"] == "warning"] == [
         ("PID list truncated", 10100)
     ]
+
+
+@pytest.mark.parametrize(("own_pids", "cut"), [({}, 0), ({1600: 1}, 1)])
+async def test_600_processes_count_as_cut_only_if_each_takes_two_entries(node, dra, reread, metrics, own_pids, cut) -> None:
+    node.bind(ONE)
+    node.populate(ONE.cgroup, range(1001, 1601))
+    dra.own_pids = own_pids
+
+    await reread.refresh()
+
+    assert (_count(metrics, "changed"), metrics.registry.get_sample_value("vgpu_pid_lists_cut_total")) == (1, cut)
 
 
 async def test_older_dra_plugin_that_rejects_a_long_list_blocks_no_other_container(

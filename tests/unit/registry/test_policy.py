@@ -92,13 +92,7 @@ def test_caller_validation_trusts_only_the_kernel_and_a_single_process(look: Pro
     ("said", "holding", "seen", "expected"),
     [
         (SAID, HOLDING, SEEN, Accept(partition=REF, pids=(40, 42))),
-        (SAID, HOLDING, replace(SEEN, pids=tuple(range(1, 1001))), Accept(partition=REF, pids=tuple(range(1, 1001)))),
-        (
-            SAID,
-            HOLDING,
-            replace(SEEN, pids=tuple(range(1, 1002))),
-            Denied(reason="container main has 1001 processes; the enforcement library reads at most 1000"),
-        ),
+        (SAID, HOLDING, replace(SEEN, pids=tuple(range(1, 5001))), Accept(partition=REF, pids=tuple(range(1, 5001)))),
         (
             replace(SAID, pod_uid=OTHER_POD),
             HOLDING,

@@ -162,16 +162,15 @@ async def test_a_pid_that_now_belongs_to_another_process_is_rejected(node: Regis
     assert call.result() == (Status.PERMISSION_DENIED, f"the calling process {ME} has exited")
 
 
-@pytest.mark.usefixtures("registry")
-async def test_more_than_a_thousand_processes_are_rejected(node: RegistryNode, dra: DraStandIn, channel: Channel) -> None:
+@pytest.mark.usefixtures("registry", "dra")
+async def test_caller_beside_thousands_of_younger_processes_is_not_rejected(node: RegistryNode, channel: Channel) -> None:
     node.process(ME, CONTAINER.cgroup)
-    node.populate(CONTAINER.cgroup, [ME, *range(4000000, 4001000)])
+    node.populate(CONTAINER.cgroup, [ME, *range(5000000, 5003000)])
     node.bind(CONTAINER)
 
-    rejection = await _rejection(channel)
+    await register(channel, CONTAINER)
 
-    assert rejection == (Status.PERMISSION_DENIED, Mentions("container main has 1001 processes", "1000"))
-    assert dra.requests == []
+    assert node.recorded(CONTAINER) == (ME, *range(5002001, 5003000))
 
 
 async def _rejection(channel: Channel, said: Mapping[str, str] | None = None) -> tuple[Status, str | None]:

@@ -265,9 +265,10 @@ class Batches:
     async def _record(self, accepted: Sequence[tuple[_QueuedCall, Accept]], *, runtime_id: RuntimeId) -> None:
         first, accept = accepted[0]  # all have the same list, since the cgroup was read once
         context.op_id.set(first.call.op_id)
+        callers = [member.caller.pid for member, _ in accepted]
         rejection: NotYet | Denied | None = None
         try:
-            await self._dra.record_pids(accept.partition, runtime_id=runtime_id, pids=accept.pids)
+            await self._dra.record_pids(accept.partition, runtime_id=runtime_id, pids=accept.pids, registering=callers)
         except (NotReady, Superseded) as exc:
             rejection = NotYet(reason=str(exc))
         except PermissionRefused as exc:

@@ -19,7 +19,6 @@ from vgpu_registry.metrics import Metrics
 from vgpu_registry.policy import BoundPartition, PartitionRef
 from vgpu_registry.registrations_client import RegistrationsClient
 from vgpu_state.errors import NotReady, StorageFailed, Superseded, VgpuError
-from vgpu_state.files.pids import MAX_PIDS
 
 _log = structlog.get_logger()
 
@@ -139,11 +138,12 @@ class PidRefresher:
         pids = await self._processes.container_pids(holding.binding)
         if not pids:
             return "empty"  # all processes have exited: keep the list as it is
-        self._note_length(holding, len(pids))
         recorded = await self._index.recorded_pids(holding.partition)
         if pids in (recorded, self._processes_of(holding, recorded)):
+            self._truncated.end(holding.partition)
             return "same"
         has_changed = await self._dra.record_pids(holding.partition, runtime_id=holding.binding.runtime_id, pids=pids)
+        self._note_length(holding, len(pids))
         self._written[holding.partition] = (pids, await self._index.recorded_pids(holding.partition))
         if not has_changed:
             return "same"
@@ -152,13 +152,13 @@ class PidRefresher:
 
     def _note_length(self, holding: BoundPartition, processes: int) -> None:
         """Counts and logs that the enforcement library cannot read so many PIDs. dra-plugin then chooses which to list."""
-        if processes <= MAX_PIDS:
+        if processes <= self._dra.max_processes:
             self._truncated.end(holding.partition)
             return
         self._metrics.lists_cut.inc()
         if self._truncated.begins(holding.partition, "too many processes"):
             _log.warning(
-                "PID list truncated", **_facts(holding), processes=processes, reason="only processes that use a GPU are listed"
+                "PID list truncated", **_facts(holding), processes=processes, reason="processes that use a GPU are listed first"
             )
 
     def _note_stall(self, reason: str) -> None:

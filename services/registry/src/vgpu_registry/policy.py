@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 
 from vgpu_daemon.kernel.cgroup import AmbiguousCgroup, ContainerCgroup
 from vgpu_state.claims import Binding, HolderState
-from vgpu_state.files.pids import MAX_PIDS
 from vgpu_state.ids import ClaimUid, ContainerName, PartitionName, PodUid, RegisterUuid, RuntimeId
 
 
@@ -196,8 +195,6 @@ def validate_registration(
         return NotYet(reason=f"the cgroup of container {name} has no process")
     if not seen.has(caller.pid):
         return NotYet(reason=f"process {caller.pid} is not in the cgroup of container {name}")
-    if len(seen.pids) > MAX_PIDS:
-        return Denied(reason=f"container {name} has {len(seen.pids)} processes; the enforcement library reads at most {MAX_PIDS}")
     return Accept(partition=holding.partition, pids=seen.pids)
 
 

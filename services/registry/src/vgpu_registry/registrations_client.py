@@ -10,6 +10,7 @@ from vgpu_proto.registrations import BindPartitionResponse, RecordPidsResponse
 from vgpu_registry import wire
 from vgpu_registry.policy import BindRequest, Caller, PartitionRef
 from vgpu_state.errors import NotReady
+from vgpu_state.files.pids import MAX_PIDS
 from vgpu_state.ids import RuntimeId
 
 _RECORD_PIDS = "/vgpu.registrations.v1.Registrations/RecordPids"
@@ -19,21 +20,25 @@ _DEADLINE_S = 4.0
 
 
 class RegistrationsClient:
-    """The Registrations service of dra-plugin."""
+    """The Registrations service of dra-plugin. `max_processes` is how many a PID list holds, by its last response."""
 
     def __init__(self, dra: PeerSocket) -> None:
         self._dra = dra
+        self.max_processes = MAX_PIDS
 
-    async def record_pids(self, partition: PartitionRef, *, runtime_id: RuntimeId, pids: Sequence[int]) -> bool:
-        """Replaces the PID list of the partition. Returns whether the list has changed.
+    async def record_pids(
+        self, partition: PartitionRef, *, runtime_id: RuntimeId, pids: Sequence[int], registering: Sequence[int] = ()
+    ) -> bool:
+        """Replaces the PID list of the partition, with priority for `registering`. Returns whether the list has changed.
 
         Raises:
             NotReady: dra-plugin is unavailable or shutting down, or did not answer within 4 s.
             Superseded: `runtime_id` does not hold the partition any more.
             VgpuError: dra-plugin rejected the call for another reason.
         """
-        request = wire.record_pids_request(partition, runtime_id=runtime_id, pids=pids)
+        request = wire.record_pids_request(partition, runtime_id=runtime_id, pids=pids, registering=registering)
         answer = await self._dra.call(_RECORD_PIDS, request, RecordPidsResponse, deadline_s=_DEADLINE_S)
+        self.max_processes = answer.max_processes or MAX_PIDS
         return answer.changed is True
 
     async def bind_partition(self, question: BindRequest, *, caller: Caller) -> PartitionRef:

@@ -55,7 +55,15 @@ def parse_bound(message: BindPartitionResponse) -> PartitionRef:
     )
 
 
-def record_pids_request(partition: PartitionRef, *, runtime_id: RuntimeId, pids: Sequence[int]) -> RecordPidsRequest:
+def record_pids_request(
+    partition: PartitionRef, *, runtime_id: RuntimeId, pids: Sequence[int], registering: Sequence[int] = ()
+) -> RecordPidsRequest:
     # An earlier dra-plugin writes this list as it is, and rejects one that is too long, which keeps the previous list.
     capped = list(pids[: MAX_PIDS + 1])
-    return RecordPidsRequest(claim_uid=partition.claim_uid, partition=partition.name, runtime_id=runtime_id, pids=capped)
+    return RecordPidsRequest(
+        claim_uid=partition.claim_uid,
+        partition=partition.name,
+        runtime_id=runtime_id,
+        pids=capped,
+        registering_pids=list(registering),
+    )

@@ -15,6 +15,7 @@ from vgpu_daemon import sockets
 from vgpu_daemon.grpc.connection import PeerLimits
 from vgpu_daemon.grpc.server import GrpcServer
 from vgpu_daemon.kernel.procfs import Procfs
+from vgpu_dra.partitions.policy import pid_list
 from vgpu_proto.registrations import (
     BindPartitionRequest,
     BindPartitionResponse,
@@ -77,7 +78,9 @@ class DraStandIn(RegistrationsBase):
         holder = self._holder(uid, name)
         if holder is None or holder.runtime_id != ids.parse_runtime_id(request.runtime_id):
             raise Superseded(f"container {request.runtime_id} does not hold {uid}/{name}")
-        return RecordPidsResponse(changed=self._write(self._listed(holder, request.pids), self.node.layout.pids(uid, name)))
+        changed = self._write(self._listed(holder, request), self.node.layout.pids(uid, name))
+        room = pid_list.max_processes(has_own_pids=bool(self.own_pids)) if self.looks_itself else 0
+        return RecordPidsResponse(changed=changed, max_processes=room)
 
     async def bind_partition(self, bind_partition_request: BindPartitionRequest) -> BindPartitionResponse:
         self.binds.append(bind_partition_request)
@@ -115,11 +118,13 @@ class DraStandIn(RegistrationsBase):
         binding = replace(of.binding(), runtime_id=runtime_id, cgroup=cgroup, container=container)
         write_whole(Path(self.node.layout.binding(of.claim_uid, of.partition)), bindings.encode_binding(binding))
 
-    def _listed(self, holder: Binding, sent: list[int]) -> Sequence[int]:
+    def _listed(self, holder: Binding, request: RecordPidsRequest) -> Sequence[int]:
         if not self.looks_itself:
-            return sent
+            return request.pids
         found = Procfs(proc_root=self.node.proc, cgroup_root=self.node.cgroups).cgroup_pids(holder.cgroup, holder.runtime_id)
-        listed = found if len(found) <= pids.MAX_PIDS else [pid for pid in found if pid in self.gpu_users]
+        listed = pid_list.plan_list(
+            found, gpu_users=frozenset(self.gpu_users), has_own_pids=bool(self.own_pids), registered=request.registering_pids
+        )
         return [*listed, *(self.own_pids[pid] for pid in listed if pid in self.own_pids)]
 
     def _write(self, listed: Sequence[int], path: PurePosixPath) -> bool:

@@ -325,11 +325,7 @@ def test_list_that_the_library_cannot_use_is_not_written(node: DraTree, facts: C
     recorded(node, 3)
 
     assert recorded(node) is False
-    assert recorded(node, *range(1, 1002)) is False
     assert claims_path(node, f"{CONFIG}/pids.config").read_bytes() == b"3\n"
-
-    assert recorded(node, *range(1, 1002), gpu_users=frozenset({900, 4711})) is True
-    assert claims_path(node, f"{CONFIG}/pids.config").read_bytes() == b"900\n"
 
 
 # Release

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from vgpu_dra.events.recorder import NoRecorder
 from vgpu_dra.metrics import Metrics
 from vgpu_dra.partitions.policy.create_check import ContainerFacts
 from vgpu_dra.peers.registrations_service import RegistrationsService
+from vgpu_gpus.process_view import ProcessView
 from vgpu_proto import registrations
 from vgpu_state.errors import VgpuError
 from vgpu_testkit.dra.tree import DraTree
@@ -63,15 +65,27 @@ async def test_what_registry_says_of_processes_is_not_believed(node: DraTree, fa
     assert listed(node) == b"7\n8\n"
 
 
-async def test_of_more_processes_than_the_library_reads_those_that_use_a_gpu_are_listed(
-    node: DraTree, facts: ContainerFacts
-) -> None:
+@pytest.mark.parametrize(
+    ("view", "workers", "room"),
+    [(ProcessView.OWN_PIDS, 600, 500), (ProcessView.OWN_PIDS, 3000, 500), (ProcessView.HOST_PIDS, 3000, 1000)],
+)
+async def test_old_process_is_listed_from_its_registration_on_beside_many_workers(node, facts, view, workers, room) -> None:
+    node.inventory = replace(node.inventory, process_view=view)
     node.partitions.ensure(facts, session=SESSION)
-    node.run_container(RUNTIME_ID, POD, range(1, 1202))
+    node.run_container(RUNTIME_ID, POD, [1, 2, 3, 4, *range(100, 100 + workers)])
+    service = service_of(node, Metrics(), 1)
 
-    await service_of(node, Metrics(), 1201, 4711).record_pids(PIDS)
+    async def older_than_the_workers(*registering: int) -> list[int]:
+        answer = await service.record_pids(replace(PIDS, registering_pids=list(registering)))
+        assert answer.max_processes == len(listed(node).split()) == room
+        return [pid for pid in map(int, listed(node).split()) if pid < 100]
 
-    assert listed(node) == b"1201\n"
+    assert await older_than_the_workers() == [1]
+    assert await older_than_the_workers(2) == [1, 2]
+    assert await older_than_the_workers(3, 50) == [1, 2, 3]  # 50 is in another container
+    assert await older_than_the_workers() == [1, 2, 3]
+    node.run_container(RUNTIME_ID, POD, [1, 3, 4, *range(100, 100 + workers)])
+    assert await older_than_the_workers() == [1, 3]
 
 
 def listed(node: DraTree) -> bytes:

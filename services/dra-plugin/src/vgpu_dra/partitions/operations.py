@@ -50,6 +50,12 @@ class Partitions:
         self._clock = clock
         self.limits = LiveLimits(ledger=ledger, files=files, node=node, holders=holders)
         self.synchronized_session = 0
+        self._registered: dict[RuntimeId, Sequence[int]] = {}
+
+    @property
+    def max_listed_processes(self) -> int:
+        """How many processes a PID list holds on this node."""
+        return pid_list.max_processes(has_own_pids=self._node.has_own_pids)
 
     def ensure(self, facts: ContainerFacts, *, session: int, needs_start_hook: bool = False) -> AssignedPartition:
         """Gives the container its partition. A repeated call for the same runtime ID returns the same result and writes nothing.
@@ -138,12 +144,18 @@ class Partitions:
             return started
 
     def record_pids(
-        self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId, *, gpu_users: frozenset[int] = frozenset()
+        self,
+        uid: ClaimUid,
+        name: PartitionName,
+        runtime_id: RuntimeId,
+        *,
+        gpu_users: frozenset[int] = frozenset(),
+        registering: Sequence[int] = (),
     ) -> bool:
         """Writes the processes that the container has now into the partition's PID list. Returns whether the list changed.
 
         A list is never emptied, because the enforcement library would terminate the container's processes. For `gpu_users`, see
-        `pid_list.plan_list`.
+        `pid_list.plan_list`. A `registering` process keeps its priority until it exits, because NVML lists it only later.
 
         Raises:
             Superseded: this container does not hold the partition, or was stopped.
@@ -153,7 +165,9 @@ class Partitions:
             if binding is None or binding.runtime_id != runtime_id or binding.state is HolderState.STOPPED or binding.home:
                 raise Superseded(f"partition {name} of claim {uid} is no longer held by container {runtime_id[:12]}")
             processes, has_own_pids = self._holders.processes_of(binding), self._node.has_own_pids
-            listed = pid_list.plan_list(processes, gpu_users=gpu_users, has_own_pids=has_own_pids)
+            registered = pid_list.plan_registered(processes, new=registering, earlier=self._registered.get(runtime_id, ()))
+            self._remember_registered(runtime_id, registered)
+            listed = pid_list.plan_list(processes, gpu_users=gpu_users, has_own_pids=has_own_pids, registered=registered)
             return bool(listed) and self._files.write_pids(uid, name, pids.encode_pids(self._holders.pids_of(listed)))
 
     def stop(self, runtime_id: RuntimeId) -> None:
@@ -189,6 +203,13 @@ class Partitions:
     def binding_of(self, runtime_id: RuntimeId) -> Binding | None:
         held = self._ledger.find(runtime_id)
         return held.binding if held else None
+
+    def _remember_registered(self, runtime_id: RuntimeId, registered: Sequence[int]) -> None:
+        if runtime_id not in self._registered:  # not at a release, because Unprepare also removes bindings
+            for other in list(self._registered):
+                if self._ledger.pod_of(other) is None:
+                    self._registered.pop(other, None)
+        self._registered[runtime_id] = registered
 
     def _placement(self, pod: PodRef, container: ContainerName, granted: Sequence[GrantedShares]) -> PartitionLocation:
         host = self._node.rules.host

@@ -28,15 +28,18 @@ class RegistrationsService(registrations.RegistrationsBase):
 
     async def record_pids(self, record_pids_request: registrations.RecordPidsRequest) -> registrations.RecordPidsResponse:
         uid, partition, runtime_id = wire.holder(record_pids_request)
+        registering = record_pids_request.registering_pids
         changed = await self._calls.run_on_worker(
             "record_pids",
             {"claim_uid": uid, "partition": partition, "container_id": runtime_id},
-            lambda: self._partitions.record_pids(uid, partition, runtime_id, gpu_users=self._gpu_users()),
+            lambda: self._partitions.record_pids(
+                uid, partition, runtime_id, gpu_users=self._gpu_users(), registering=registering
+            ),
             queues=(uid, *self._partitions.queues_of(runtime_id)),
             lane=Lane.REGISTRATION,
             found=lambda changed: {"changed": changed},
         )
-        return registrations.RecordPidsResponse(changed=changed)
+        return registrations.RecordPidsResponse(changed=changed, max_processes=self._partitions.max_listed_processes)
 
     async def bind_partition(
         self, bind_partition_request: registrations.BindPartitionRequest

@@ -27,11 +27,13 @@ class RecordPidsRequest(betterproto.Message):
     partition: str = betterproto.string_field(2)
     runtime_id: str = betterproto.string_field(3)
     pids: List[int] = betterproto.int32_field(4)
+    registering_pids: List[int] = betterproto.int32_field(5)
 
 
 @dataclass(eq=False, repr=False)
 class RecordPidsResponse(betterproto.Message):
     changed: bool = betterproto.bool_field(1)
+    max_processes: int = betterproto.int32_field(2)
 
 
 @dataclass(eq=False, repr=False)
