@@ -20,10 +20,11 @@ _ANY = 1 << 60
 UNLIMITED = Size(_ANY, _ANY)
 _OVERDRAWN = Size(-_ANY, -_ANY)
 
-# The messages of 0.2.0, which round memory down to 0.1 GiB.
+# A webhook before 0.8.0 writes GiB, rounded down to 0.1.
 _BUDGET = re.compile(
-    r"(?P<facts>namespace \S+ is limited to (?P<most>[\d.]+) (?P<unit>GiB|%) of GPU \w+"
-    r"(?:; its claims have (?P<used>[\d.]+) \S+ \(.*?\))?), and this (?:.*request at most (?P<room>[\d.]+))?"
+    r"(?P<facts>namespace \S+ is limited to (?P<most>[\d.]+(?:[MG]i)?)(?P<unit> GiB| %|) of GPU \w+"
+    r"(?:; its claims have (?P<used>[\d.]+(?:[MG]i)?)(?P=unit) \(.*?\))?), and this "
+    r"(?:[^;]*; (?:delete one, or )?request at most (?P<room>[\d.]+(?:[MG]i)?))?"
 )
 _LARGER_THAN_ANY_GPU = re.compile(r"of one GPU, but the largest has|and the maximum is \d")
 # Source: kubernetes, staging/src/k8s.io/apiserver/pkg/admission/plugin/resourcequota/controller.go
@@ -90,12 +91,15 @@ def _causes_in(message: str) -> list[Cause]:
     """
     causes: list[Cause] = [LargerThanAnyGpu()] if _LARGER_THAN_ANY_GPU.search(message) else []
     for match in _BUDGET.finditer(message):
-        capacity, unit, least = ("memory", GIB, MINIMUM.memory_bytes) if match["unit"] == "GiB" else ("cores", 1, 1)
+        capacity, least = ("cores", 1) if match["unit"] == " %" else ("memory", MINIMUM.memory_bytes)
+        unit = GIB if match["unit"] == " GiB" else 1
         left = -_ANY
         if match["room"]:  # the webhook names it only if the smallest share fits
-            left = max(int(Decimal(match["room"]) * unit), least)
+            left = max(int(parse_exactly(match["room"], field="room") * unit), least)
         elif match["used"]:
-            left = int((Decimal(match["most"]) - Decimal(match["used"])) * unit) - unit // 10
+            left = (
+                int((parse_exactly(match["most"], field="most") - parse_exactly(match["used"], field="used")) * unit) - unit // 10
+            )
         causes.append(OverBudget(capacity=capacity, left=left, facts=match["facts"]))
     return causes
 
