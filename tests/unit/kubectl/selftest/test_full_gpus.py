@@ -123,6 +123,40 @@ def test_full_gpu_fails_without_the_flag(site):
     assert result.shown[-1] == Mentions("stop a GPU pod")
 
 
+@pytest.mark.parametrize("lack", ["Insufficient memory", "Insufficient cpu, 1 Insufficient memory", "Too many pods"])
+def test_node_that_other_pods_fill_is_skipped_with_the_flag(site, lack):
+    site.objects["resourceclaims"], site.rejection = [], f"0/1 nodes are available: 1 {lack}."
+
+    skipped = site.selftest("--skip-if-full")
+
+    assert (skipped.is_good, skipped.document["passed"]) == (True, False)
+    assert skipped.shown[0] == "SKIP  pod             other pods fill the GPU nodes, so enforcement was not tested"
+    assert skipped.shown[-1] == "→ to test enforcement, make room on a GPU node for a pod with 100m of CPU and 256Mi of memory"
+
+
+def test_full_node_fails_without_the_flag(site):
+    site.rejection = "0/1 nodes are available: 1 Insufficient memory."
+
+    result = site.selftest()
+
+    assert not result.is_good
+    assert result.shown[-1] == Mentions("make room on a GPU node")
+
+
+def test_full_node_without_gpus_does_not_excuse_a_gpu_that_has_room(site):
+    site.objects["resourceclaims"] = []
+    site.rejection = "0/2 nodes are available: 1 Insufficient memory, 1 cannot allocate all claims."
+
+    assert site.selftest("--skip-if-full").shown[0] == Mentions("FAIL  pod", "did not start")
+
+
+def test_tainted_gpu_fails_on_a_full_node(site):
+    site.objects["resourceslices"] = [slice_of("node-a", share_device(0, gib=12, taints=(UNHEALTHY,)))]
+    site.rejection = "0/1 nodes are available: 1 Insufficient memory."
+
+    assert site.selftest("--skip-if-full").shown[0] == Mentions("FAIL  pod", "unschedulable")
+
+
 def test_unreachable_webhook_fails_on_a_full_gpu(site):
     site.dry_run = (500, 'failed calling webhook "short-form.manager.nvidia.com": context deadline exceeded')
 
@@ -142,6 +176,7 @@ def test_pod_that_waits_for_another_reason_fails_with_the_flag(site, fault):
         site.node["spec"] = {"unschedulable": True}
     elif fault == "no CPU":
         site.node["status"]["allocatable"]["cpu"] = "50m"
+        site.rejection = "0/1 nodes are available: 1 Insufficient cpu."
     elif fault == "has room":
         site.objects["resourceclaims"] = []
 

@@ -38,7 +38,7 @@ def selftest(options: argparse.Namespace, api: Api) -> CommandResult:
         print_stderr(f"Testing in namespace {api.namespace}{', which takes about two minutes' if scope.has_compute else ''}...")
     run = Run(api, ProbeJob(api), node=options.node, limit_bytes=options.memory, timeout_s=options.timeout, scope=scope)
     checks = _run_and_delete(run)
-    if is_skipped := run.is_full and getattr(options, "skip_if_full", False):
+    if is_skipped := (run.is_full or run.are_nodes_full) and getattr(options, "skip_if_full", False):
         checks[0] = _skipped_for_room(run)
     if checks[-1].result == "pass":
         checks += run.checks_after_cleanup()
@@ -66,6 +66,8 @@ def _interrupt_on_termination() -> None:
 
 
 def _skipped_for_room(run: Run) -> Check:
+    if run.are_nodes_full:
+        return skipped("pod", "other pods fill the GPU nodes, so enforcement was not tested", pod_check.FULL_NODES)
     device = kinds.describe(run.scope.kind, run.limit_bytes)
     return skipped("pod", f"the GPUs are in use and have no room for {device}, so enforcement was not tested", pod_check.FULL)
 

@@ -37,7 +37,8 @@ class Run:
     """One run of the self-test with one Job.
 
     `node` is the node under test, and None until the scheduler has chosen one. If `scope` has no kind, the run sets it.
-    `is_full` becomes True if the pod did not start only because other pods hold the GPUs.
+    `is_full` becomes True if the pod did not start only because other pods hold the GPUs, and `are_nodes_full` if
+    they leave it too little of the nodes' other resources.
 
     `timeout_s` applies to the pod's start, again to the probe, and half of it to the monitor.
     """
@@ -52,6 +53,7 @@ class Run:
         self.limit_bytes = limit_bytes
         self.timeout_s = timeout_s
         self.is_full = False
+        self.are_nodes_full = False
         self._monitor = MonitorPoller(api, timeout_s=timeout_s / 2)
         self._instance_gpu: int | None = None  # the number of the GPU on which the monitor has seen the pod's dynamic instance
 
@@ -197,8 +199,11 @@ class Run:
         reasons = diagnose(api, name).reasons
         if not pod["spec"].get("nodeName"):
             claims = [] if self.scope.is_resource else [api.get_mine("resourceclaims", self.job.name)]
-            self.is_full = room.is_full(Placement(api.get_mine("pods", name), claims, find_snapshot(api)))
-        return failed("pod", f"did not start: {'; '.join(reasons)}", pod_check.FULL if self.is_full else remedy)
+            placement = Placement(api.get_mine("pods", name), claims, find_snapshot(api))
+            self.is_full, self.are_nodes_full = room.is_full(placement), room.are_nodes_full(placement)
+        if self.is_full or self.are_nodes_full:
+            remedy = pod_check.FULL if self.is_full else pod_check.FULL_NODES
+        return failed("pod", f"did not start: {'; '.join(reasons)}", remedy)
 
     def read_slices(self) -> Iterator[Document]:
         return self.api.list_everywhere("resourceslices", **on_node(self.node or ""))

@@ -19,6 +19,7 @@ DOCTOR = "run `kubectl vgpu doctor`, and see docs/operate/troubleshooting.md"
 SLOW = f"retry with a longer --timeout, or {DOCTOR}"
 REJECTED = "choose a --namespace or --memory that is allowed, or change the quota or admission policy"
 FULL = "to test enforcement, stop a GPU pod first; a share can be as small as --memory 1Gi (Helm: selfTest.memory=1Gi)"
+FULL_NODES = "to test enforcement, make room on a GPU node for a pod with 100m of CPU and 256Mi of memory"
 
 
 def has_started(pod: Document) -> bool:

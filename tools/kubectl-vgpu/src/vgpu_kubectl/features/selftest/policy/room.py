@@ -1,11 +1,11 @@
-"""Decides whether the self-test's pod waits only because other pods hold the GPUs. Pure."""
+"""Decides whether the self-test's pod waits only because other pods hold the GPUs or fill their nodes. Pure."""
 
 from __future__ import annotations
 
 from vgpu_kube.scheduling.allocator import Undecided
 from vgpu_kubectl.features.why.placement import NO_HOLDERS, Names, Placement
 from vgpu_kubectl.features.why.snapshot import Node
-from vgpu_kubectl.features.why.tenant.scheduler_message import lacks_gpus
+from vgpu_kubectl.features.why.tenant.scheduler_message import lacks_gpus, lacks_node_resources
 
 
 def is_full(placement: Placement) -> bool:
@@ -17,9 +17,26 @@ def is_full(placement: Placement) -> bool:
         return False
     try:
         has_room = any(_has_visible_room(placement, node) for node in placement.eligible)
-        return not has_room and any(placement.fits(node, _holders(node)) for node in placement.eligible)
+        return not has_room and _fits_an_empty_node(placement)
     except Undecided:
         return False
+
+
+def are_nodes_full(placement: Placement) -> bool:
+    """Returns whether the pod lacks CPU, memory or a pod slot, and a GPU node would have room for it without its pods.
+
+    Only the scheduler's message shows that, because `helm test` cannot list the other pods.
+    """
+    if lacks_gpus(placement.document) or not lacks_node_resources(placement.document):
+        return False
+    try:
+        return _fits_an_empty_node(placement)
+    except Undecided:
+        return False
+
+
+def _fits_an_empty_node(placement: Placement) -> bool:
+    return any(placement.fits(node, _holders(node)) for node in placement.eligible)
 
 
 def _has_visible_room(placement: Placement, node: Node) -> bool:

@@ -43,6 +43,11 @@ def lacks_gpus(pod: Document) -> bool:
     return NO_ROOM in _message(pod) or any(map(_GPU_RESOURCE.search, _INSUFFICIENT.findall(_message(pod))))
 
 
+def lacks_node_resources(pod: Document) -> bool:
+    """Returns whether the scheduler has rejected a node for its CPU, its memory or its number of pods."""
+    return "Too many pods" in _message(pod) or not {"cpu", "memory"}.isdisjoint(_INSUFFICIENT.findall(_message(pod)))
+
+
 def explain_rejection(pod: Document, claims: Sequence[Document], view: NamespaceView | None) -> list[str]:
     """Returns the likeliest cause first, or nothing if the scheduler has not tried the pod or has other reasons."""
     message = _message(pod)
