@@ -9,6 +9,7 @@ def _moved(module: str, names: str) -> str:
 
 
 RENAMES: dict[str, str] = {
+    "vgpu_controller.placeholders.policy.fillers": _moved("vgpu_controller.placeholders.policy.deprecated", "plan_filler"),
     "vgpu_controller.preemption.policy.constraints": _moved(
         "vgpu_controller.preemption.policy.deprecated", "allowed_nodes attracts confirmed_nodes count_rejected"
     ),
@@ -237,7 +238,8 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.output.terminal.printing": "tell=print_stderr",
     "vgpu_kubectl.transport.api": "Api.at_once=run_concurrently UnixConnection=vgpu_kubectl.transport.http:UnixConnection",
     "vgpu_kubectl.transport.pages": "Readers=PageParserPool collect_less_garbage=reduce_gc_frequency",
-    "vgpu_kubectl.transport.text": "Object=vgpu_kube.documents:MutableDocument",
+    "vgpu_kubectl.transport.text": "Object=vgpu_kube.documents:MutableDocument "
+    + _moved("vgpu_kubectl.transport.deprecated", "split_items"),
     "vgpu_monitor.policy.container_use": "containers_in_use=container_usage",
     "vgpu_monitor.policy.driver_limits": "Reading=DmemReading",
     "vgpu_monitor.policy.gpu_use": "gpus_in_use=gpu_usage",
