@@ -101,7 +101,10 @@ def _explain(container: Container, error: OutOfMemory | None) -> Iterator[str]:
     elif not is_error_explained:
         detail = error.detail or (f"when it requested {format_gib(error.denied_bytes)}" if error.denied_bytes else "")
         happened = f"container {container.name} ran out of GPU memory: {error.source} failed {detail}".rstrip()
-        yield from explain_victim(container, error, happened) or _explain_without_overrun(container, error, happened)
+        if victim := explain_victim(container, error, happened):
+            yield from (*victim, *explain_foreign_state(container))
+        else:
+            yield from _explain_without_overrun(container, error, happened)
 
 
 def _explain_without_overrun(container: Container, error: OutOfMemory, happened: str) -> Iterator[str]:
