@@ -30,7 +30,7 @@ ALL = (
     *UPSTREAM_3D7F66D,
     *(f"{route}-unlimited" for route in ("array", "async", "pitch", "pool", "vmm")),  # counted, but never rejected
     "compute-ex-unlimited",  # cuLaunchKernelEx is not throttled
-    "counts-nothing",  # shows the limit as the total, and the driver's free memory up to the limit; rejects nothing
+    "counts-nothing",  # shows the driver's free memory up to the limit; denies only a single allocation above the limit
     "free-not-counted",  # freed memory stays counted
     "managed-unlimited",  # managed memory is neither checked nor counted
     "proc-address-unhooked",  # cuGetProcAddress returns the driver's functions

@@ -1,4 +1,4 @@
-"""Validation finds a library's known defects by its behaviour, and none of its findings rejects the library."""
+"""Validation finds a library's known defects by its behaviour."""
 
 from __future__ import annotations
 

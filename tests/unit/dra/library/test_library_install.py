@@ -128,6 +128,34 @@ def test_rejected_set_replaces_no_file(tmp_path: Path, file: str, content: bytes
     assert message in output
 
 
+@pytest.mark.parametrize("has_library", [True, False], ids=["update", "new node"])
+@pytest.mark.parametrize("defect", ["counts-nothing", "proc-address-unhooked"])
+def test_library_that_limits_nothing_is_not_installed(tmp_path: Path, defect: str, has_library: bool) -> None:
+    if has_library:
+        write_image(tmp_path / "etc/vgpu-manager", library="libvgpu-control.so")
+    before = installed(tmp_path)
+    (write_image(tmp_path / "installed", build=b"\n") / LIBRARY).write_bytes(stand_in.with_defects(defect))
+
+    status, output = run_pod(tmp_path)
+
+    assert (status, installed(tmp_path)) == (1, before)
+    assert output.startswith(f"library rejected: /staged/{LIBRARY} has the defect {defect}: ")
+
+
+def test_library_whose_limit_cannot_be_checked_replaces_no_other_but_serves_a_new_node(tmp_path: Path) -> None:
+    rule = 'if (has_defect("proc-address-initializes"))'
+    (write_image(tmp_path / "installed") / LIBRARY).write_bytes(stand_in.edited(rule, f"__builtin_exit(1); {rule}"))
+    node = write_image(tmp_path / "etc/vgpu-manager", library="libvgpu-control.so")
+    before = installed(tmp_path)
+
+    status, output = run_pod(tmp_path)
+
+    assert (status, installed(tmp_path)) == (1, before)
+    assert "could not be tested: the check proc-address-unhooked was inconclusive" in output
+    (node / "libvgpu-control.so").unlink()
+    assert [run_pod(tmp_path)[0] for _ in ("installation", "reboot")] == [0, 0]
+
+
 def test_failure_to_write_the_last_file_replaces_none(tmp_path: Path) -> None:
     node = write_image(tmp_path / "etc/vgpu-manager", library="libvgpu-control.so")
     before = installed(tmp_path)

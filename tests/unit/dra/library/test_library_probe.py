@@ -6,12 +6,19 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_dra.library.defects import LibraryFindings, find_defects
 from vgpu_dra.library.probe import probe_library
 from vgpu_dra.library.verdicts import VerdictCache
 from vgpu_testkit.node import stand_in
 
 INIT = "CUDA(cuDeviceGetCount, &count);"
 OVER_LIMIT = "bytes > remaining(&slot, slot.total_memory)"
+# As upstream's library does, this calls what dlsym returns without a check.
+UNCHECKED = """
+    void *dlopen(const char *, int), *dlsym(void *, const char *);
+    #define DRIVER(type, name, ...) ((type (*)())dlsym(dlopen("libcuda.so.1", 2), #name))(__VA_ARGS__)
+    char text[96] = "", *error = NULL;
+"""
 
 
 def test_enforcing_library_is_accepted_whatever_our_environment_tells_it(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -46,6 +53,31 @@ def test_enforcing_library_is_accepted_whatever_our_environment_tells_it(monkeyp
 )
 def test_defective_library_is_rejected_with_what_it_did(old: str, new: str, fault: str) -> None:
     assert probe_library(stand_in.edited(old, new)) == fault
+
+
+@pytest.mark.parametrize(
+    "fails",
+    [
+        "DRIVER(int, cuDeviceGetName, text, 96, 0) || !text[0] || DRIVER(int, nvmlDeviceGetName, 1L, text, 96)",
+        "DRIVER(int, cuOfNextYear, text) != 801 || DRIVER(int, nvmlOfNextYear_v2, text) != 3",
+        "DRIVER(int, cuGetErrorString, 801, &error) || !error[0] || !DRIVER(char *, nvmlErrorString, 3)[0]",
+        "DRIVER(int, nvmlInit_v4)",
+    ],
+    ids=["ordinary query", "unknown function", "error text", "newer version"],
+)
+def test_library_with_more_driver_calls_is_accepted_and_checked(fails: str) -> None:
+    library = stand_in.edited(INIT, f"{INIT} {UNCHECKED} if ({fails}) return 999;")
+
+    assert (probe_library(library), find_defects(library)) == (None, LibraryFindings())
+
+
+def test_rejection_names_the_function_that_the_stub_driver_lacks() -> None:
+    library = stand_in.edited(INIT, f"{UNCHECKED} return DRIVER(int, cuOfNextYear);")
+
+    assert probe_library(library) == (
+        "terminates a CUDA program (exit status 1): 'CUDA error 801', after it called cuOfNextYear, which the stub driver of "
+        "this validation does not support"
+    )
 
 
 def test_hanging_library_is_rejected_at_the_deadline() -> None:

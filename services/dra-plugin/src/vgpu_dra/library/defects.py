@@ -1,4 +1,4 @@
-"""Finds the known defects of an enforcement library that `probe` has accepted. No finding rejects a library."""
+"""Finds the known defects of an enforcement library that `probe` has accepted."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from vgpu_state.files.vgpu_config import encode_limits
 
 PAGE = "docs/operate/enforcement-library.md"
 CHECK_TIMEOUT_S = 3.0  # a check takes milliseconds, and `capture-hangs` about a second
+# With one of these defects, ordinary programs have no memory limit. The installer rejects a library for no other.
+LIMITS_NOTHING = ("counts-nothing", "proc-address-unhooked")
 # The defects that the environment of every container with the library makes harmless, and how.
 WORKAROUNDS = {
     "rtld-next-self": "containers get OMP_TOOL=disabled",

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path, PurePosixPath
 
-from vgpu_dra.library.defects import WORKAROUNDS, find_defects
+from vgpu_dra.library.defects import LIMITS_NOTHING, WORKAROUNDS, LibraryFindings, find_defects
 from vgpu_dra.library.probe import probe_library
 from vgpu_state import durable
 from vgpu_state.errors import PreconditionFailed, StorageFailed
@@ -37,8 +37,12 @@ def main() -> None:
             Path(node.preload_list): _validated(Path(source.preload_list), validate_preload_list),
             Path(node.library): _validated(library, probe_library),
         }
-        durable.make_directory(Path(node.registry), mode=0o711)
         changed = {path: content for path, content in files.items() if not path.is_file() or _read(path) != content}
+        findings = find_defects(files[Path(node.library)])
+        _check_limits(library, findings)
+        if Path(node.library) in changed and Path(node.library).exists():
+            _check_conclusive(library, findings)
+        durable.make_directory(Path(node.registry), mode=0o711)
         _replace_all(changed)
         for path in files:
             durable.set_mode(path, _MODE)
@@ -47,8 +51,7 @@ def main() -> None:
         sys.exit(f"library rejected: {exc}. No file was replaced. Use another image: see docs/operate/enforcement-library.md")
     except StorageFailed as exc:
         sys.exit(f"library not installed: {exc}")
-    sys.stdout.flush()
-    _report_defects(files[Path(node.library)])  # last, so that no share waits for it
+    _report_defects(files[Path(node.library)], findings)
 
 
 def _find_library(source: Layout, version: str) -> Path:
@@ -78,6 +81,19 @@ def _validate_client(program: bytes) -> str | None:
     return None if program.startswith(b"#!") else validate_elf(program, machine=platform.machine())
 
 
+def _check_limits(library: Path, findings: LibraryFindings) -> None:
+    for name in LIMITS_NOTHING:
+        if name in findings.defects:
+            raise PreconditionFailed(f"{library} has the defect {name}: {library_defects.describe(name)}")
+
+
+def _check_conclusive(library: Path, findings: LibraryFindings) -> None:
+    """Keeps the installed library unless the new one is known to limit memory. kubelet retries, as a busy node needs."""
+    reasons = (f"the check {name} was inconclusive" for name in LIMITS_NOTHING if name in findings.inconclusive)
+    if reason := next(reasons, findings.failure):
+        raise PreconditionFailed(f"{library} could not be tested: {reason}")
+
+
 def _read(path: Path) -> bytes:
     with durable.storage("read", path):
         return path.read_bytes()
@@ -96,8 +112,7 @@ def _replace_all(files: dict[Path, bytes]) -> None:
             durable.remove_file(new)
 
 
-def _report_defects(library: bytes) -> None:
-    findings = find_defects(library)
+def _report_defects(library: bytes, findings: LibraryFindings) -> None:
     lines = [f"library sha256:{hashlib.sha256(library).hexdigest()}: {findings.summary}"]
     for name in findings.defects:
         workaround = f"; {WORKAROUNDS[name]}" if name in WORKAROUNDS else ""

@@ -53,7 +53,7 @@ def probe_library(library: bytes, *, timeout_s: float = TIMEOUT_S) -> str | None
         return f"did not finish its test within {timeout_s:g}s"
     if fault := _validate_outcome(outcome):
         # A static check of the file, if it finds a fault, names the cause instead of a symptom.
-        return validate_library(library, machine=platform.machine()) or fault
+        return validate_library(library, machine=platform.machine()) or fault + _last_unsupported_call(outcome.stdout)
     return None
 
 
@@ -102,3 +102,9 @@ def _first_error(log: str) -> str:
     """The library's first error, without its prefix of PID and source line. Else the last line of the log."""
     lines = re.findall(r"^\[vGPU (?:ERROR|FATAL)[^]]*\]: (.*)", log, re.MULTILINE) or log.strip().splitlines()[-1:]
     return f": {lines[0][:200]!r}" if lines else ""
+
+
+def _last_unsupported_call(output: str) -> str:
+    """Returns a clause for a fault that the stub driver may have caused."""
+    names = re.findall(r"^unsupported (\w+)$", output, re.MULTILINE)
+    return f", after it called {names[-1]}, which the stub driver of this validation does not support" if names else ""

@@ -12,17 +12,21 @@ from __future__ import annotations
 
 import ctypes
 import os
+import re
 import resource
 import signal
 import struct
 import sys
 from collections.abc import Callable, Mapping
+from functools import partial
 
 from vgpu_daemon.kernel import syscalls
 
 Functions = dict[str, Callable[..., int]]
 
 _GPU_BYTES = 80 << 30
+_CUDA_NOT_SUPPORTED, _NVML_NOT_SUPPORTED = 801, 3
+_ERROR_TEXT = ctypes.create_string_buffer(b"an error of the stub driver")
 _DRIVER_FILES = (b"libcuda.so", b"libnvidia-ml.so")
 _PATH_CALLS = ("open", "open64", "__open_2", "__open64_2", "fopen", "fopen64", "access", "mkdir", "stat", "stat64")
 # One signature serves all calls: on Linux, amd64 and arm64 pass the first integers and pointers in registers, variadic or not.
@@ -39,7 +43,8 @@ def main(timeout_s: str, library_fd: str, limits_fd: str, uuid: str, *sizes: str
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     head = os.pread(int(library_fd), 64, 0)
     path = path_of(int(library_fd))
-    driver = load(stub_driver(uuid), head=head, needed=b"libc.so.6")
+    functions = stub_driver(uuid)
+    driver = load(missing_functions(functions, int(library_fd)) | functions, head=head, needed=b"libc.so.6")
     library = load(container_view(path, path_of(int(limits_fd)), driver._handle), head=head, needed=path)
     lookup = ctypes.CFUNCTYPE(ctypes.c_void_p, ctypes.c_void_p, ctypes.c_char_p)(("dlsym", library))
 
@@ -58,28 +63,54 @@ def main(timeout_s: str, library_fd: str, limits_fd: str, uuid: str, *sizes: str
 def stub_driver(uuid: str) -> Functions:
     """CUDA and NVML for one idle GPU. Each function also has the versioned names that a library may prefer."""
     zero, int_one, handle, memory = struct.pack("i", 0), struct.pack("i", 1), struct.pack("P", 1), struct.pack("Q", _GPU_BYTES)
-    functions = {
+    model, error_text = b"Stub GPU\0", ctypes.addressof(_ERROR_TEXT)
+    functions: Functions = {
         "cuInit": returning(),
         "cuDriverGetVersion": returning(struct.pack("i", 12040)),
         "cuDeviceGetCount": returning(int_one),
         "cuDeviceGet": returning(zero),
         "cuDeviceGetAttribute": returning(int_one),
         "cuDeviceGetUuid": returning(bytes.fromhex(uuid.removeprefix("GPU").replace("-", ""))),
+        "cuDeviceGetName": returning(model),
+        "cuDeviceGetPCIBusId": returning(b"0000:01:00.0\0"),
         "cuDeviceTotalMem": returning(memory),
         "cuCtxGetDevice": returning(zero),
+        "cuCtxGetCurrent": returning(handle),
+        "cuCtxSetCurrent": returning(),
+        "cuGetErrorName": returning(b"", struct.pack("P", error_text)),
+        "cuGetErrorString": returning(b"", struct.pack("P", error_text)),
         "cuMemGetInfo": returning(memory, memory),
         "cuMemAlloc": returning(handle),
         "nvmlInit": returning(),
         "nvmlInitWithFlags": returning(),
+        "nvmlShutdown": returning(),
+        "nvmlErrorString": lambda *_: error_text,
         "nvmlDeviceGetCount": returning(int_one),
         "nvmlDeviceGetHandleByIndex": returning(b"", handle),
         "nvmlDeviceGetHandleByUUID": returning(b"", handle),
         "nvmlDeviceGetIndex": returning(b"", zero),
+        "nvmlDeviceGetMinorNumber": returning(b"", zero),
+        "nvmlDeviceGetName": returning(b"", model),
         "nvmlDeviceGetUUID": returning(b"", uuid.encode() + b"\0"),
         "nvmlDeviceGetComputeRunningProcesses": returning(b"", zero),
         "nvmlDeviceGetGraphicsRunningProcesses": returning(b"", zero),
     }
     return {name + version: function for name, function in functions.items() for version in ("", "_v2", "_v3")}
+
+
+def missing_functions(known: Functions, library_fd: int) -> Functions:
+    """Returns stubs for the other driver functions that the library's file names, because it calls them without a check for null.
+
+    A variant of a known function behaves like it. Any other prints its name, and fails as not supported.
+    """
+    content = os.pread(library_fd, os.fstat(library_fd).st_size, 0)
+    names = {name.decode() for name in re.findall(rb"((?:cu|nvml)[A-Z]\w+)\0", content)} - known.keys()
+    return {name: known.get(name.partition("_")[0]) or partial(_unsupported, name) for name in sorted(names)}
+
+
+def _unsupported(name: str, *_: int) -> int:
+    os.write(1, f"\nunsupported {name}\n".encode())
+    return _NVML_NOT_SUPPORTED if name.startswith("nvml") else _CUDA_NOT_SUPPORTED
 
 
 def returning(*outputs: bytes) -> Callable[..., int]:

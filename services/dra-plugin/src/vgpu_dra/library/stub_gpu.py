@@ -59,8 +59,8 @@ class StubGpu:
         self._capture = 0
         self._driver: ctypes.CDLL | None = None
 
-    def load(self, head: bytes) -> ctypes.CDLL:
-        """Loads the driver as a shared object for the machine of the ELF header `head`."""
+    def load(self, head: bytes, library_fd: int | None = None) -> ctypes.CDLL:
+        """Loads the driver as a shared object for the machine of the ELF header `head`, with all that the library may call."""
         own = {**self._memory_functions(), **self._graph_functions()}
         own |= dict.fromkeys(_NO_EFFECT, probe_child.returning())
         own["cuGetProcAddress"] = self._get_proc_address
@@ -70,6 +70,8 @@ class StubGpu:
         own["cuDeviceGetAttribute"] = lambda out, number, *_: _store(out, _ATTRIBUTES.get(ctypes.c_int(number).value, 1), "i")
         functions = probe_child.stub_driver(self._uuid)
         functions |= {name + version: function for name, function in own.items() for version in ("", "_v2", "_v3")}
+        if library_fd is not None:
+            functions = probe_child.missing_functions(functions, library_fd) | functions
         recorded = {name: self._recorded(name, function) for name, function in functions.items()}
         self._driver = probe_child.load(recorded, head=head, needed=b"libc.so.6", signature=Call)
         return self._driver

@@ -34,7 +34,7 @@ class StubProgram:
         self.throttled = probe_child.path_of(int(throttled_fd or limits_fd))
         self._path, self._head = probe_child.path_of(int(library_fd)), os.pread(int(library_fd), 64, 0)
         self.gpu = StubGpu(uuid)
-        self.driver = self.gpu.load(self._head)
+        self.driver = self.gpu.load(self._head, int(library_fd))
         self.resolve = self.by_proc_address
 
     def load(self) -> None:

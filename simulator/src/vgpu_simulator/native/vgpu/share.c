@@ -94,7 +94,7 @@ static uint64_t remaining(const struct vgpu_slot *slot, uint64_t total)
 CUresult check_share(CUdevice device, size_t bytes)
 {
     struct vgpu_slot slot = cuda_slot(device);
-    if (!slot.memory_limit || has_defect("counts-nothing"))
+    if (!slot.memory_limit || (has_defect("counts-nothing") && bytes <= slot.total_memory))
         return CUDA_SUCCESS;
     if (has_defect("refuses-early"))
         slot.total_memory /= 2;
