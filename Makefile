@@ -13,7 +13,7 @@ SYFT := build/syft
 REQUIRE := @sh tests/check_requirements.sh
 
 .DEFAULT_GOAL := help
-.PHONY: help check has-compiler has-git venv native demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu budget-latency resize-time packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release pin-library check-library image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
+.PHONY: help check has-compiler has-docker has-git has-helm one-node validator-image venv native demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu budget-latency resize-time packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release pin-library check-library image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
 
 ##@ Try it
 
@@ -84,8 +84,11 @@ $(READY): requirements.lock pyproject.toml
 
 venv: $(READY)  ## the virtual environment, from requirements.lock
 
-has-compiler has-git:
+has-compiler has-docker has-git:
 	$(REQUIRE) $(@:has-%=%)
+
+has-helm:
+	@bash deploy/install_helm.sh >/dev/null
 
 native: has-compiler  ## the C parts: mock NVML, device-client, preload library
 	$(MAKE) --silent -C simulator/src/vgpu_simulator/native
@@ -323,17 +326,25 @@ image-names:
 	@printf '$(IMAGE_PREFIX)%s:$(IMAGE_TAG)\n' $$(deploy/images.sh)
 
 DIST ?= dist
-release: images plugin kustomize $(SYFT)/.ready  ## images, chart, manifests and kubectl plugin in dist (REGISTRY=registry.example.com/gpu also pushes)
+one-node: has-docker has-helm plugin  ## only what docs/operate/one-node.md installs, in dist: one archive of images, the chart and the kubectl plugin
+	deploy/one_node.sh $(DIST) $(IMAGE_TAG) build/kubectl-vgpu $(VERSION) $(DOCKER_OPTIONS)
+
+# The images are last, so that a missing tool costs no build. A prefix that is no registry gets no chart.
+release: has-docker $(if $(filter-out %/,$(IMAGE_PREFIX)),,has-helm) kustomize $(SYFT)/.ready plugin images  ## images, chart, manifests and kubectl plugin in dist (REGISTRY=registry.example.com/gpu also pushes)
 	PATH=$(abspath $(SYFT)/bin):$$PATH bash deploy/release.sh $(DIST) "$(IMAGE_PREFIX)" $(IMAGE_TAG) build/kubectl-vgpu $(VERSION) $(REGISTRY:/=)
 	$(if $(REGISTRY),deploy/publish.sh $(DIST) $(REGISTRY:/=) $(IMAGE_TAG) "$(ARCHITECTURES)" $(DOCKER_OPTIONS))
 
-pin-library: images  ## validates upstream's latest enforcement library, and records it for releases (needs docker)
+validator-image:
+	ONLY_IMAGES=vgpu-dra-plugin deploy/images.sh "$(IMAGE_PREFIX)" $(IMAGE_TAG) $(DOCKER_OPTIONS)
+
+pin-library: validator-image  ## validates upstream's latest enforcement library, and records it for releases (needs docker)
 	deploy/pin_library.sh $(IMAGE_PREFIX)vgpu-dra-plugin:$(IMAGE_TAG)
 
-check-library: images  ## the same, but records nothing, and fails if a defect is new
+check-library: validator-image  ## the same, but records nothing, and fails if a defect is new
 	deploy/pin_library.sh $(IMAGE_PREFIX)vgpu-dra-plugin:$(IMAGE_TAG) --check
 
 $(SYFT)/.ready: deploy/requirements.lock
+	$(REQUIRE) python "$(PYTHON)"
 	$(PYTHON) -m venv $(SYFT)
 	$(SYFT)/bin/pip install --quiet --disable-pip-version-check --require-hashes -r deploy/requirements.lock
 	touch $@

@@ -1,5 +1,6 @@
 #!/bin/bash
 # Builds all images: images.sh PREFIX TAG [DOCKER_BUILD_OPTION...]. Without arguments, prints their names.
+# ONLY_IMAGES selects some of them to build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 names=(vgpu-{device-plugin,dra-plugin,kubectl,monitor,nri-plugin,registry,simulator,webhook})
@@ -7,7 +8,7 @@ names=(vgpu-{device-plugin,dra-plugin,kubectl,monitor,nri-plugin,registry,simula
 prefix=$1 tag=$2
 shift 2
 
-for name in "${names[@]}"; do
+for name in ${ONLY_IMAGES:-${names[*]}}; do
   source=(--target "${name#vgpu-}")
   [ "$name" != vgpu-simulator ] || source=(--file simulator/Dockerfile)
   docker build "${source[@]}" "$@" --tag "$prefix$name:$tag" .

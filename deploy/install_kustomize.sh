@@ -21,7 +21,7 @@ done
 base=${XDG_CACHE_HOME:-${HOME:+$HOME/.cache}}
 folder=${base:-/var/cache}/vgpu-tools
 if [ ! -x "$folder/kustomize" ]; then
-  command -v go >/dev/null || fail "neither kubectl nor kustomize nor go is on PATH: install one of them"
+  command -v go >/dev/null || fail "neither kubectl nor kustomize nor go is on PATH: install one of them (an alias is not enough)"
   mkdir -p "$folder" 2>/dev/null || fail "cannot make the folder $folder"
   output=$(GOBIN=$folder go install "sigs.k8s.io/kustomize/kustomize/v5@$version" 2>&1) ||
     fail "go cannot build kustomize $version: $(tail -n 1 <<<"$output")"

@@ -1,15 +1,21 @@
-# Resolves, verifies and validates the enforcement library's image. release.sh and pin_library.sh source this file.
+# Chooses, verifies and validates the enforcement library's image. release.sh, one_node.sh and pin_library.sh source this file.
 default_library=ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest
 library_lock=${BASH_SOURCE[0]%/*}/library.lock
+# The build that this checkout last validated. Git ignores the file. Tests set LIBRARY_RECORD, to keep their stand-ins out of it.
+library_record=${LIBRARY_RECORD:-$(realpath "${BASH_SOURCE[0]%/*}/..")/.library.lock}
 
 fail() {
   echo "${0##*/}: $*" >&2
   exit 1
 }
 
+registry_digest() { # IMAGE
+  timeout 60 docker buildx imagetools inspect --format '{{json .Manifest.Digest}}' "$1" | tr -d '"'
+}
+
 resolve_digest() { # IMAGE
   local name=${1##*/} repository=$1 known
-  timeout 60 docker buildx imagetools inspect --format '{{json .Manifest.Digest}}' "$1" | tr -d '"' && return
+  registry_digest "$1" && return
   [[ $name != *:* ]] || repository=${1%:*}
   for known in $(docker image inspect --format '{{range .RepoDigests}}{{println .}}{{end}}' "$1" 2>/dev/null); do
     [ "${known%@*}" = "${repository#docker.io/}" ] || continue
@@ -20,12 +26,27 @@ resolve_digest() { # IMAGE
   return 1
 }
 
-recorded() { # KEY
-  local key value
-  [ -r "$library_lock" ] || fail "cannot read $library_lock: restore it from Git"
+recorded() { # KEY [FILE]
+  local key value file=${2:-$library_lock}
+  [ -r "$file" ] || fail "cannot read $file: check its permissions, or restore it from Git"
   while IFS== read -r key value || [ -n "$key" ]; do
     [ "$key" != "$1" ] || echo "$value"
-  done <"$library_lock"
+  done <"$file"
+}
+
+# Sets `image` and `digest` from the environment, else from library.lock if that has a digest, else from the checkout's record.
+# The digest is empty if none is known for the image.
+choose_library() {
+  local file=$library_lock known
+  [[ -n $(recorded digest) || ! -s $library_record ]] || file=$library_record
+  known=$(recorded image "$file")
+  image=${LIBRARY_IMAGE:-$known} digest=${LIBRARY_DIGEST:-}
+  if [ -n "$digest" ]; then
+    image=${LIBRARY_IMAGE:-$(recorded image)}
+  elif [ "$image" = "$known" ]; then
+    digest=$(recorded digest "$file")
+    [ "$file" = "$library_lock" ] || echo "${0##*/}: using the library of the previous build, from $file" >&2
+  fi
 }
 
 # Prints NAME:TAG@DIGEST. Without a digest in either argument, it resolves the tag.
@@ -37,7 +58,8 @@ pinned_library() { # IMAGE DIGEST
   fi
   [[ $image =~ ^[a-z0-9][A-Za-z0-9._:/-]*$ ]] || fail "LIBRARY_IMAGE ${image@Q} is not a valid image name: use REGISTRY/NAME:TAG"
   [ -n "$digest" ] || digest=$(resolve_digest "$image") ||
-    fail "cannot resolve the digest of $image: pass LIBRARY_DIGEST=sha256:..., or LIBRARY_IMAGE with a copy in a reachable registry"
+    fail "cannot resolve the digest of $image: pass LIBRARY_DIGEST=sha256:..., or LIBRARY_IMAGE with a copy in a reachable registry." \
+      "Without a registry, see docs/operate/enforcement-library.md#use-a-local-build"
   [[ $digest =~ ^sha256:[0-9a-f]{64}$ ]] || fail "${digest@Q} is not a valid digest: set LIBRARY_DIGEST to sha256: and 64 hex digits"
   echo "$image@$digest"
 }
@@ -90,5 +112,27 @@ validate_library() ( # NAME@DIGEST DRA_PLUGIN_IMAGE
     "${run[@]}" --volume "$staged:/staged:ro" --tmpfs /etc/vgpu-manager --env VGPU_LIBRARY_VERSION --entrypoint python "$2" \
       -m vgpu_dra.library.install /staged /etc/vgpu-manager ||
     fail "$1 did not pass the validation of a node, for the reason above: choose another build, as" \
-      "docs/operate/enforcement-library.md describes"
+      "docs/operate/enforcement-library.md#choose-a-build describes"
 )
+
+# Validates and remembers the choice of choose_library. ORIGINAL is the source, if LIBRARY is a copy.
+accept_library() { # LIBRARY DRA_PLUGIN_IMAGE [ORIGINAL]
+  echo "enforcement library: $1"
+  if can_validate "$1" "$2"; then
+    validate_library "$1" "$2" >&2
+    [ -n "$(recorded digest)" ] || remember_library "${3:-$1}"
+  elif [[ -n $digest || $image == *@* ]]; then
+    echo "${0##*/}: the library is not validated: cannot pull $1 for this architecture" >&2
+  elif [[ $1 == *@* ]]; then
+    fail "cannot pull $1 for this architecture, to validate it: retry, or accept it with LIBRARY_DIGEST=${1#*@}"
+  else
+    fail "$image has another architecture than $2: build both for the node's"
+  fi
+}
+
+remember_library() { # NAME[@DIGEST]
+  local name validated
+  IFS=@ read -r name validated <<<"$1"
+  printf 'image=%s\ndigest=%s\n' "$name" "$validated" >"$library_record"
+  echo "${0##*/}: this checkout keeps that library until you run make pin-library" >&2
+}

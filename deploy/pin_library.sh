@@ -46,4 +46,5 @@ if [ "$mode" = --check ]; then
 fi
 sed -i -e "s|^image=.*|image=${library%@*}|" -e "s|^digest=.*|digest=${library#*@}|" -e "s|^defects=.*|defects=$defects|" \
   "$library_lock"
+rm -f "$library_record"
 echo "Recorded in deploy/library.lock. Run the self-test with this build on your GPUs, then commit that file."

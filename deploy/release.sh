@@ -13,11 +13,11 @@
 #   kubectl-vgpu.tar.gz       the same for krew, with its manifest vgpu.yaml
 #   SHA256SUMS
 #
-# The manifests name the enforcement library's image by the digest in library.lock, because all of upstream's tags move. With
+# The manifests name the enforcement library's image by a recorded digest, because all of upstream's tags move. With
 # REGISTRY, the image is copied there and they name the copy, because upstream may delete an image that has lost its tag. No file
 # is written unless that image passes the validation of a node. From the environment:
 #
-#   LIBRARY_IMAGE    another image than the one in library.lock
+#   LIBRARY_IMAGE    another image than the recorded one
 #   LIBRARY_DIGEST   another digest, sha256:...; a failed copy is then only a warning
 #   LIBRARY_VERIFY   false: do not verify upstream's signature, although cosign is installed
 #   OVERLAYS         the overlays to render; all by default
@@ -29,6 +29,7 @@ images=$("$here/images.sh")
 registry= name_prefix=
 if [[ $prefix == */ ]]; then registry=${prefix%/}; else name_prefix=$prefix; fi
 . "$here/library_image.sh"
+. "$here/dist.sh"
 
 has_image() { # NAME@DIGEST
   local found
@@ -52,12 +53,14 @@ copy_library() { # NAME@DIGEST
 }
 
 pack_image() { # SERVICE
-  local image=${prefix}vgpu-$1:$tag archive=$work/vgpu-$1.tar
+  # Not in the temporary folder, because Docker's snap has a /tmp of its own.
+  local image=${prefix}vgpu-$1:$tag archive
+  archive=$(realpath "$folder")/vgpu-$1.tar
   docker save --output "$archive" "$image"
   # Before version 25, Docker wrote a format of its own.
   tar -tf "$archive" oci-layout >/dev/null 2>&1 || fail "this Docker writes no OCI archives; use version 25 or newer"
-  syft scan --quiet --source-name "${image%:*}" --source-version "$tag" --output "cyclonedx-json=$folder/vgpu-$1.cdx.json" \
-    "docker-archive:$archive"
+  syft scan --source-name "${image%:*}" --source-version "$tag" --output "cyclonedx-json=$folder/vgpu-$1.cdx.json" \
+    "docker-archive:$archive" 2>"$work/syft.log" || fail "syft cannot list the packages of $image: $(<"$work/syft.log")"
   gzip --fast --no-name --stdout "$archive" >"$folder/vgpu-$1.tar.gz"
   rm "$archive"
 }
@@ -76,24 +79,10 @@ write_overlay() { # OVERLAY
   } >"$work/manifests/kustomization.yaml"
 }
 
-pack_chart() {
-  if [ -n "$name_prefix" ]; then
-    echo "release.sh: skipping the chart, which needs an IMAGE_PREFIX that ends in /" >&2
-    return
-  fi
-  cp -r "$here/helm/vgpu" "$work/chart"
-  sed -i -E -e "s|$default_library|$library|" -e "s|^(  (manager.nvidia.com/image-)?registry): \"\"|\1: \"$registry\"|" \
-    "$work/chart/"{values,Chart}.yaml
-  "$(bash "$here/install_helm.sh")" package "$work/chart" --version "$version" --app-version "$tag" --destination "$folder"
-}
-
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-[ -z "$(ls -A "$folder" 2>/dev/null)" ] || [ -f "$folder/SHA256SUMS" ] ||
-  fail "$folder has files that are no release: choose an empty folder"
-locked_image=$(recorded image)
-image=${LIBRARY_IMAGE:-$locked_image} digest=${LIBRARY_DIGEST:-}
-[[ -n $digest || $image != "$locked_image" ]] || digest=$(recorded digest)
+check_folder "$folder"
+choose_library
 original=$(pinned_library "$image" "$digest")
 verify_library "$original"
 library=$original
@@ -102,22 +91,13 @@ if [ -n "$copy_to" ] && ! library=$(copy_library "$original"); then
   echo "release.sh: continuing without the copy, because LIBRARY_DIGEST is set: nodes must be able to pull $original" >&2
   library=$original
 fi
-echo "enforcement library: $library"
-if can_validate "$library" "${prefix}vgpu-dra-plugin:$tag"; then
-  validate_library "$library" "${prefix}vgpu-dra-plugin:$tag" >&2
-elif [[ -n $digest || $image == *@* ]]; then
-  echo "release.sh: the library is not validated: cannot pull $library for this architecture" >&2
-else
-  fail "cannot pull $library for this architecture, to validate it: retry, or accept it with LIBRARY_DIGEST=${library#*@}"
-fi
-if [[ -z $digest && $image == "$locked_image" && $image != *@* ]]; then
-  echo "release.sh: the next release may name another library. To keep this one, run make pin-library, or commit this line" \
-    "in deploy/library.lock:" >&2
+accept_library "$library" "${prefix}vgpu-dra-plugin:$tag" "$original"
+if [[ -z $digest && $image == "$(recorded image)" && $image != *@* ]]; then
+  echo "release.sh: to give other checkouts this library, commit this line in deploy/library.lock:" >&2
   echo "digest=${original#*@}" >&2
 fi
-rm -rf "$folder"
-mkdir -p "$folder" "$work/manifests"
-touch "$folder/SHA256SUMS"  # so that a retry may replace an unfinished release
+clear_folder "$folder"
+mkdir "$work/manifests"
 "$here/krew.sh" "$folder" "$plugin" "${version:-$tag}"
 cp -r "$here/kustomize" "$work/manifests/vgpu"
 "$here/set_version.sh" "$tag" "$work/manifests/vgpu"
@@ -126,16 +106,15 @@ sed -i -e "/version: alias3}/{n;s|$default_library|$library|;b}" -e "s|$default_
   "$work/manifests/vgpu/components/library-set/"{kustomization,image-aliases}.yaml
 
 for name in $images; do pack_image "${name#vgpu-}"; done
-pack_chart
+if [ -n "$name_prefix" ]; then
+  echo "release.sh: skipping the chart, which needs an IMAGE_PREFIX that ends in /" >&2
+else
+  pack_chart "$folder" "$version" "$tag" "$library" "$registry"
+fi
 for overlay in ${OVERLAYS:-$(ls "$here/kustomize/overlays")}; do
   write_overlay "$overlay"
   "$here/render.sh" "$work/manifests" >"$folder/install-$overlay.yaml"
 done
 write_overlay production
 tar -czf "$folder/manifests.tar.gz" -C "$work/manifests" .
-install -m 0755 "$plugin" "$folder/kubectl-vgpu"
-cd "$folder"
-rm SHA256SUMS
-sha256sum -- * >"$work/SHA256SUMS"
-mv "$work/SHA256SUMS" .
-ls -lh
+finish_folder "$folder" "$plugin"

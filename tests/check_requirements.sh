@@ -1,6 +1,6 @@
 #!/bin/sh
-# Checks what `make demo` and `make test` need of the machine. Prints one line for the first missing requirement, and how to get it.
-# Usage: check_requirements.sh compiler | git | python PROGRAM
+# Checks what the demo, the tests and the builds need of the machine. Prints one line for the first missing requirement, and how to get it.
+# Usage: check_requirements.sh compiler | docker | git | python PROGRAM
 
 fail() {
   echo "$*" >&2
@@ -23,6 +23,22 @@ check_compiler() {
   esac
   has gcc || missing gcc "gcc libc6-dev" "gcc glibc-static"
   [ -f "$(gcc -print-file-name=libc.a)" ] || missing "The static C library" libc6-dev glibc-static
+}
+
+# Docker, and the programs that pack its images. Before version 25, it wrote no OCI archives.
+check_docker() {
+  [ "$(uname -s)" = Linux ] || fail "Linux is required: run this in a virtual machine, or on the node"
+  for program in bash gzip tar; do has $program || missing $program $program $program; done
+  has find || missing find findutils findutils
+  advice="see https://docs.docker.com/engine/install/, or build on another machine. podman and nerdctl cannot replace it"
+  has docker || fail "Docker 25 or newer is required (docker is not found): $advice"
+  found=$(docker version --format '{{.Server.Version}}') ||
+    fail "The Docker Engine is not reachable: start it, or run \`sudo usermod -aG docker \$USER\` and log in again"
+  case ${found#v} in
+    "" | [0-9].* | 1[0-9].* | 2[0-4].*) fail "Docker 25 or newer is required (found: ${found:-no version}): $advice" ;;
+  esac
+  docker buildx version >/dev/null 2>&1 ||
+    fail "Docker's buildx is required: install the package docker-buildx, or docker-buildx-plugin from Docker's repository"
 }
 
 check_git() {

@@ -15,10 +15,10 @@ from vgpu_testkit.host.release_tree import UPSTREAM_IMAGE, copy_deploy
 
 ROOT = Path(__file__).parents[2]
 RECORDED, LATEST, GIVEN = ("sha256:" + digits * 32 for digits in ("aa", "bb", "cc"))
-# Every tag is LATEST. The validation prints REPORT. No image of ours can be saved, so a release ends at its first archive.
+# Every tag is MOVED_TO or LATEST. The validation prints REPORT. No image can be saved, so a release ends at its first archive.
 DOCKER = f"""#!/bin/bash
 case "$1 $2" in
-  "buildx imagetools") echo '"{LATEST}"' ;;
+  "buildx imagetools") echo '"'"${{MOVED_TO:-{LATEST}}}"'"' ;;
   "pull --quiet") [ -z "$OFFLINE" ] ;;
   "image inspect") [ "$3" = --format ] && if [[ $5 == *@* ]]; then echo "${{ARCHITECTURE:-amd64}}"; else echo amd64; fi ;;
   "volume create" | "volume rm") echo staged ;;
@@ -84,6 +84,33 @@ def test_release_continues_without_the_validation_only_if_the_digest_was_chosen(
 
     assert (tmp_path / "dist").exists() == continues
     assert ("the library is not validated" if continues else f"or accept it with LIBRARY_DIGEST={LATEST}") in outcome.stderr
+
+
+@pytest.mark.parametrize("chosen", [{}, {"LIBRARY_IMAGE": "example.com/own:1"}], ids=["upstream", "mirror"])
+def test_checkout_keeps_its_validated_library_until_another_is_pinned(tmp_path: Path, chosen: dict[str, str]) -> None:
+    deploy, image = copy_deploy(tmp_path), chosen.get("LIBRARY_IMAGE", UPSTREAM_IMAGE)
+
+    builds = [release(deploy, **chosen), release(deploy, MOVED_TO=GIVEN, **chosen), release(deploy, MOVED_TO=GIVEN)]
+
+    assert [build.stdout for build in builds] == [f"enforcement library: {image}@{LATEST}\n"] * 3
+    assert record(deploy)["digest"] == ""
+    run(deploy, "pin_library.sh", "ours", MOVED_TO=GIVEN, REPORT="library sha256:00: no known defects")
+    assert release(deploy).stdout == f"enforcement library: {UPSTREAM_IMAGE}@{GIVEN}\n"
+
+
+@pytest.mark.parametrize("outcome", [{"STATUS": "1"}, {"OFFLINE": "1"}], ids=["rejected", "not validated"])
+def test_only_a_validated_library_replaces_the_remembered_one(tmp_path: Path, outcome: dict[str, str]) -> None:
+    release(deploy := copy_deploy(tmp_path))
+
+    assert release(deploy, LIBRARY_DIGEST=GIVEN, **outcome).stdout == f"enforcement library: {UPSTREAM_IMAGE}@{GIVEN}\n"
+    assert release(deploy, MOVED_TO=RECORDED).stdout == f"enforcement library: {UPSTREAM_IMAGE}@{LATEST}\n"
+
+
+def test_committed_digest_wins_over_the_remembered_one(tmp_path: Path) -> None:
+    release(deploy := copy_deploy(tmp_path))
+    (deploy / "library.lock").write_text(f"image={UPSTREAM_IMAGE}\ndigest={RECORDED}\ndefects=\n")
+
+    assert release(deploy).stdout == f"enforcement library: {UPSTREAM_IMAGE}@{RECORDED}\n"
 
 
 def test_inconclusive_check_does_not_count_as_a_fixed_defect(tmp_path: Path) -> None:

@@ -161,7 +161,7 @@ def test_a_release_has_a_manifest_of_each_overlay(tmp_path: Path) -> None:
         (tmp_path / name).write_text(f"#!/bin/bash\n{script}\n")
         (tmp_path / name).chmod(0o755)
     environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}", "LIBRARY_DIGEST": "sha256:" + "ab" * 32}
-    environment["LIBRARY_VERIFY"] = "false"
+    environment |= {"LIBRARY_VERIFY": "false", "LIBRARY_RECORD": str(tmp_path / "record")}
 
     command = [KUSTOMIZE.parent / "release.sh", tmp_path / "dist", "example.com/", "7", tmp_path / "syft"]
     outcome = subprocess.run(["bash", *command], env=environment, capture_output=True, text=True, check=False)

@@ -1,4 +1,4 @@
-"""The output of `make release` is enough to verify, load and install the release."""
+"""The output of `make release` or `make one-node` is enough to verify, load and install the release."""
 
 from __future__ import annotations
 
@@ -82,8 +82,8 @@ def registry(cross: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
         yield
 
 
-def push_library(docker: Callable[..., str], native: Path, folder: Path, name: str, *defects: str) -> str:
-    """Pushes an image like upstream's to its registry, with the stand-in for the library. Returns its digest."""
+def build_library(docker: Callable[..., str], native: Path, folder: Path, name: str, *defects: str) -> None:
+    """Builds an image like upstream's, with the stand-in for the library."""
     files = folder / "context/installed"
     for directory in ("driver", "registry"):
         (files / directory).mkdir(parents=True, exist_ok=True)
@@ -92,6 +92,11 @@ def push_library(docker: Callable[..., str], native: Path, folder: Path, name: s
     shutil.copy(native / "device-client", files / "registry")
     (files.parent / "Dockerfile").write_text("FROM debian:12-slim\nCOPY installed /installed\n")
     docker("build", "--quiet", "--tag", f"{UPSTREAM}/{name}", str(files.parent))
+
+
+def push_library(docker: Callable[..., str], native: Path, folder: Path, name: str, *defects: str) -> str:
+    """Builds the library's image and pushes it to upstream's registry. Returns its digest."""
+    build_library(docker, native, folder, name, *defects)
     docker("push", f"{UPSTREAM}/{name}")
     docker("rmi", f"{UPSTREAM}/{name}")  # so that a release must pull it
     return digest_of(fetch(UPSTREAM, name.replace(":", "/manifests/")))
@@ -198,7 +203,7 @@ MOVING = f"{UPSTREAM}/moving:latest"
 
 
 def run_script(deploy: Path, script: str, *arguments: str | Path, **variables: str) -> subprocess.CompletedProcess[str]:
-    env = {**os.environ, **variables}
+    env = {**os.environ, "LIBRARY_RECORD": "", **variables}  # each copy of deploy/ has a record of its own
     return subprocess.run(["bash", deploy / script, *arguments], env=env, capture_output=True, text=True, check=False)
 
 
@@ -261,8 +266,51 @@ def test_library_that_a_node_would_reject_gives_no_release_files(digest: str, do
 
     reason, failure = done.stderr.splitlines()[-2:]
     assert (done.returncode, (tmp_path / "dist").exists(), docker("volume", "ls", "--quiet")) == (1, False, "")
-    assert reason.startswith("library rejected: /staged/driver/libvgpu-control.so.v1.0.0 does not deny an allocation above")
+    assert reason.startswith("library rejected: /staged/driver/libvgpu-control.so.v1.0.0 has the defect counts-nothing")
     assert failure.startswith(f"release.sh: {MOVING}@{broken} did not pass the validation of a node")
+
+
+def build_one_node(dist: Path, *variables: str) -> tuple[dict[str, set[str]], set[str]]:
+    """Runs `make one-node` with Helm 3. Returns the images of each archive, and those that the chart uses."""
+    if not (helm := dist.with_name("helm")).exists():
+        helm.symlink_to(output("bash", "deploy/install_helm.sh", "3"))
+    own = (f"DIST={dist}", f"LIBRARY_RECORD={dist.parent}/record", f"PATH={dist.parent}:{os.environ['PATH']}")
+    output("make", "one-node", "BUILD_OPTIONS=--quiet --network host", *own, *variables)
+    archives = {
+        path.name: {name for image in json.loads(output("tar", "-xOf", path, "manifest.json")) for name in image["RepoTags"]}
+        for path in dist.glob("*.tar.gz")
+    }
+    values = ("--namespace=gpu", "--kube-version=1.37.0", "--set=platform=generic,sharesOnly=true")
+    rendered = output(helm, "template", "vgpu", dist / f"vgpu-{__version__}.tgz", *values)
+    return archives, set(re.findall(r" image: \"?([^\s\"]+)", rendered))
+
+
+def test_one_node_gets_one_archive_with_exactly_our_images_of_the_chart(digest: str, tmp_path: Path) -> None:
+    archives, used = build_one_node(tmp_path / "dist", f"LIBRARY_IMAGE={UPSTREAM}/library:latest")
+
+    assert sorted(os.listdir(tmp_path / "dist")) == [
+        "SHA256SUMS",
+        "kubectl-vgpu",
+        f"vgpu-{__version__}.tgz",
+        "vgpu-images.tar.gz",
+    ]
+    assert used == {*archives["vgpu-images.tar.gz"], f"{UPSTREAM}/library:latest@{digest}"}
+
+
+def test_one_node_gets_a_local_library_and_keeps_it_when_the_next_limits_nothing(docker, native, tmp_path: Path, capfd) -> None:
+    dist, local = tmp_path / "dist", f"LIBRARY_IMAGE={UPSTREAM}/never-pushed:1"
+    build_library(docker, native, tmp_path, "never-pushed:1")
+    archives, used = build_one_node(dist, local)
+    assert used == archives["vgpu-images.tar.gz"] | archives["vgpu-library.tar.gz"]
+    checksums = (dist / "SHA256SUMS").read_text()
+
+    build_library(docker, native, tmp_path, "never-pushed:1", "proc-address-unhooked")
+    with pytest.raises(subprocess.CalledProcessError):
+        build_one_node(dist, local)
+
+    assert "has the defect proc-address-unhooked" in capfd.readouterr().err
+    assert (dist / "SHA256SUMS").read_text() == checksums
+    assert build_one_node(dist) == (archives, used)
 
 
 # Prints the ELF machine numbers of Python and of our shared libraries, after importing a module.
