@@ -95,7 +95,7 @@ async def test_containers_are_unchecked_while_nvml_is_late_and_compared_when_it_
 
     dra.start()
     await until(lambda: last_comparison_has_unchecked(container), "the container is unchecked")
-    node.stack.node.hang()
+    node.stack.node.heal()
     await until(last_comparison_has_unchecked, "the container is compared")
 
     assert await _faults(node) == {"unbound": 0, "drifted": 0}
