@@ -36,6 +36,7 @@ DOCUMENTS = {str(path.relative_to(ROOT)): path.read_text() for path in sorted([*
 _FOREIGN_MESSAGES = {
     "cannot allocate all claims",
     "DRA driver manager.nvidia.com is not registered",
+    "Driver Not Loaded",
     "endpoint not found in cache for a registered resource",
     "failed calling webhook",
     "failed startup probe",
@@ -266,57 +267,37 @@ def test_every_block_of_commands_stops_at_its_first_failure() -> None:
     assert [(page, line) for page, lines in blocks for line in lines if " # " in line] == []
 
 
-@pytest.mark.parametrize("name", DOCUMENTS)
-def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
-    known = {f"--{option.name}" for option in vars(options).values() if isinstance(option, Option)}
-    known |= {option for of_command in _kubectl_options().values() for option in of_command}
-    # Of any program, kube-apiserver, nvidia-ctk, kubectl and docker.
-    foreign = {"--help", "--limits", "--field-selector", "--runtime-config", "--create-all"}
-    foreign |= {"--ignore-daemonsets", "--delete-emptydir-data", "--overwrite", "--build-arg", "--unix-socket", "--validate"}
-    foreign |= {"--create-namespace", "--reset-then-reuse-values", "--set", "--values", "--wait"}  # of Helm
-    foreign |= {"--copy-to", "--same-node", "--full"}  # of kubectl debug and .ci/run
-    foreign |= {
-        "docs/dev/code-map.md": {"--hardware", "--reuse-values"},
-        "docs/dev/benchmarks.md": {"--patient"},
-        "docs/operate/foreign-state.md": {"--compute-mode"},  # of nvidia-smi
-        "docs/dev/test-environments.md": {"--shell"},
-        "docs/dev/testing.md": {"--list", "--resume", "--set-up"},  # of .ci/run
-        "docs/operate/usage-reports.md": {"--metric-labels-allowlist"},  # of kube-state-metrics
-        "CHANGELOG.md": {"--allow-busy", "--force-conflicts", "--hardware", "--library", "--server-side", "--verbose"},
-        "docs/migrate/from-vgpu-manager.md": {"--cdi-root", "--nvidia-driver-root", "--container-driver-root", "--http-endpoint"},
-        "docs/operate/autoscaling.md": {  # of Cluster Autoscaler and Karpenter
-            *("--max-node-startup-time", "--scale-down-unready-time", "--scale-down-utilization-threshold"),
-            *("--ignore-dra-requests", "--format", "--query-gpu"),  # the last two of nvidia-smi
-        },
-        "docs/operate/backup.md": {"--exclude-namespaces", "--exclude-resources", "--force-conflicts"},
-        "docs/operate/distributions.md": {"--root-dir", "--data-dir", "--kubelet-root-dir"},
-        "docs/operate/helm.md": {"--kube-version", "--skip-tests"},
-        "docs/operate/large-clusters.md": {"--ignore-not-found", "--show-managed-fields", "--subresource"},  # of kubectl
-        "docs/operate/one-node.md": {"--always"},  # of git
-        "docs/operate/hardware-check.md": {"--allow-busy", "--hardware", "--library", "--platform", "--report", "--wildcards"},
-        "docs/quickstart.md": {"--no-deps", "--report"},  # of pip and vgpu-demo
-        "docs/use/kubectl-vgpu.md": {"--archive", "--manifest", "--version", "--as", "--request-timeout"},  # of krew and kubectl
-        "docs/use/recipes.md": {"--gpu-memory-utilization"},  # of vLLM
-        "docs/use/why.md": {  # of inference engines; the last two begin TensorRT-LLM's flags, which have underscores
-            *("--gpu-memory-utilization", "--max-model-len", "--max-num-seqs", "--max-num-batched-tokens"),
-            *("--mem-fraction-static", "--max-running-requests", "--cuda-graph-max-bs", "--chunked-prefill-size"),
-            *("--n-gpu-layers", "--ctx-size", "--ubatch-size", "--kv", "--max"),
-        },
-        "docs/operate/preemption.md": {"--cascade"},  # of kubectl
-        "docs/operate/setup.md": {"--install-nvidia-plugin"},  # of eksctl
-        "docs/use/mig.md": {"--for"},
-        "docs/use/simulated-gpus.md": {"--for", "--from-file"},
-    }.get(name, set())
-    if name in ("docs/reference/performance.md", "docs/dev/service-costs.md"):
-        known |= {flag for file in (ROOT / "benchmarks").rglob("*.py") for flag in re.findall(r"--[a-z-]+", file.read_text())}
-    if name == "docs/reference/flags.md":
-        known |= set(re.findall(r"--[a-z-]+", describe_flags()))
+def test_a_helm_command_that_changes_a_value_keeps_the_installed_version() -> None:
+    command = re.compile(r"helm upgrade vgpu (\S+)[^\n`]* --(?:set|values)")
+    pages = DOCUMENTS.keys() - {"docs/operate/upgrade.md"}
+    charts = [(page, chart) for page in pages for chart in command.findall(DOCUMENTS[page].replace("\\\n", ""))]
 
-    # What a reader types is tried by tests/cluster/test_typed_commands.py.
-    prose = re.sub(r"```sh\n.*?```", "", DOCUMENTS[name], flags=re.S)
-    assert set(re.findall(r"(?<![\w-])--[a-z][a-z-]+", prose)) - foreign - known == set(), (
-        "add another program's flag to `foreign`"
-    )
+    assert len(charts) > 10
+    assert [page for page, chart in charts if chart.startswith("oci://")] == [], "write CHART, as docs/operate/components.md does"
+
+
+def test_every_flag_that_a_document_gives_to_a_service_exists() -> None:
+    known = {f"--{option.name}" for option in vars(options).values() if isinstance(option, Option)}
+    known |= set(re.findall(r"--[a-z-]+", describe_flags()))
+    services = "|".join(folder.name for folder in (ROOT / "services").iterdir())
+    given = _flags_in(rf"extraArgs: .*|\b(?:{services})(?:'s)?(?: flags?| with)?\s`?--[^`\n]*")
+
+    assert len(given) > 10
+    assert {(page, flag) for page, flag in given if flag not in known} == set()
+
+
+def test_every_flag_that_a_document_gives_to_the_plugin_exists() -> None:
+    given = {command: _flags_in(rf"kubectl[ -]vgpu {command}\b[^`|&\n]*") for command in _kubectl_options()}
+
+    assert sum(map(len, given.values())) > 10
+    for command, known in _kubectl_options().items():
+        assert {(page, flag) for page, flag in given[command] if flag not in known} == set(), command
+
+
+def _flags_in(pattern: str) -> set[tuple[str, str]]:
+    """Returns each flag in a match of the pattern, with its page."""
+    matches = [(page, match) for page, text in DOCUMENTS.items() for match in re.findall(pattern, text.replace("\\\n", ""))]
+    return {(page, flag) for page, match in matches for flag in re.findall(r"(?<![\w-])--[a-z][a-z-]+", match)}
 
 
 def test_every_home_of_a_rule_is_a_module() -> None:

@@ -104,7 +104,7 @@ NOT_RUN = {
         ),
         "needs the controller and an autoscaler",
     ),
-    f"helm upgrade vgpu oci://{REGISTRY}gpu/vgpu --namespace vgpu-manager --reset-then-reuse-values "
+    "helm upgrade vgpu CHART --namespace vgpu-manager --reset-then-reuse-values "
     "--set components.prometheus=true,components.grafana=true,prometheus.labels.release=kube-prometheus-stack": _HELM,
     "kubectl label namespace team-a manager.nvidia.com/gpu-memory-budget=200Gi": _HELM,
     "kubectl label namespace team-b manager.nvidia.com/gpu-memory-budget=80Gi": _HELM,

@@ -21,7 +21,7 @@ adapted() {{
   for word in "$@"; do
     case $word in
       vgpu-manager) words+=({namespace}) ;;
-      oci://{registry}/vgpu) words+=({chart}) ;;
+      oci://{registry}/vgpu | CHART) words+=({chart}) ;;
       *) words+=("${{word//node-a/{node}}}") ;;
     esac
   done
