@@ -10,6 +10,7 @@ from unittest.mock import patch
 
 import pytest
 
+from vgpu_simulator.host import cgroup_trees
 from vgpu_simulator.node.manifests import GIB, Share
 from vgpu_simulator.pods import Mount
 from vgpu_testkit.containerd.vgpu_node import Slice, VgpuNode, by_all_pids, until
@@ -110,10 +111,10 @@ async def test_pid_list_is_exactly_the_containers_processes(node: VgpuNode) -> N
     await node.register(container, pod_uid=pod.spec.uid)
     await node.register(neighbour, pod_uid=pod.spec.uid, container="other")
 
-    lasting = _processes_of(pod.cgroup_of(container))
+    lasting = cgroup_trees.processes(pod.cgroup_of(container))
     assert len(lasting) == 3
     assert set(by_all_pids(lasting)) < set(node.recorded_pids(claim, pod))  # device-client was one of them when it registered
-    listed, others = by_all_pids(lasting), by_all_pids(_processes_of(pod.cgroup_of(neighbour)))
+    listed, others = by_all_pids(lasting), by_all_pids(cgroup_trees.processes(pod.cgroup_of(neighbour)))
     with patch.dict(node.stack.registry.timers, {PID_REFRESH: 0.05}):
         await node.restart(node.stack.registry)
     await until(lambda: node.recorded_pids(claim, pod) == listed, "a refresh has removed device-client from the PID list")
@@ -206,9 +207,3 @@ async def test_limits_inside_are_the_bytes_on_the_host(node: VgpuNode) -> None:
     host = node.partition(claim, pod) / "config/vgpu.config"
     assert inside.split()[0] == hashlib.sha256(host.read_bytes()).hexdigest()
     assert (oct(host.stat().st_mode & 0o7777), host.stat().st_uid) == ("0o644", 0)
-
-
-def _processes_of(cgroup: str) -> list[int]:
-    """The PIDs of the cgroup, ascending, from the first hierarchy that has it."""
-    place = next(Path("/sys/fs/cgroup").glob(f"*{cgroup}/cgroup.procs"))
-    return sorted(int(pid) for pid in place.read_text().split())

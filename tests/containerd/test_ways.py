@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.host import cgroup_trees
 from vgpu_simulator.kubelet.values import KubeletRefusal
 from vgpu_simulator.node.daemons import Stack
 from vgpu_simulator.node.manifests import GIB, Consumer, Manifest, PodManifest, Share
@@ -65,7 +66,7 @@ async def test_container_has_its_limits_and_is_known_by_its_processes(node: Vgpu
     if not way.is_client_mode and not way.has_nri:
         assert (_bound(node, claim), seen["pids"]) == (None, [])  # it was never reported, and the library reads the host's /proc
         return
-    lasting = _processes_of(sandbox.cgroup_of(container))
+    lasting = cgroup_trees.processes(sandbox.cgroup_of(container))
     assert _bound(node, claim) == (container, "main", "created")
     assert set(lasting) <= set(seen["pids"])
 
@@ -128,7 +129,7 @@ async def test_init_container_of_two_requests_then_app_of_one(node: VgpuNode, wa
     held = [entry["container_id"] for entry in await node.stack.dra.debug("partitions") if entry["state"] == "created"]
     assert held == ([app] if way.has_nri or way.is_client_mode else [])
     if held:
-        assert set((await node.limits(app))["pids"]) >= set(_processes_of(sandbox.cgroup_of(app)))
+        assert set((await node.limits(app))["pids"]) >= set(cgroup_trees.processes(sandbox.cgroup_of(app)))
 
 
 @in_ways(*_EAGER)
@@ -205,11 +206,6 @@ def _bound(node: VgpuNode, claim: Manifest) -> tuple[str, str, str] | None:
     """Who holds the claim's only partition, by what lies on disk: its runtime id, its name and its state."""
     binding = node.binding(claim)
     return (binding["runtime_id"], binding["container"], binding["state"]) if binding else None
-
-
-def _processes_of(cgroup: str) -> list[int]:
-    place = next(Path("/sys/fs/cgroup").glob(f"*{cgroup}/cgroup.procs"))
-    return sorted(int(pid) for pid in place.read_text().split())
 
 
 async def _pid(node: VgpuNode, container: str) -> int:

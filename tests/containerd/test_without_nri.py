@@ -10,6 +10,7 @@ import pytest
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
+from vgpu_simulator.host import cgroup_trees
 from vgpu_simulator.node.manifests import GIB, Share
 from vgpu_simulator.pods import ContainerSpec, ContainerState, Mount, Pod
 from vgpu_testkit.containerd.rejections import assert_stopped_by_hook, start_error
@@ -241,7 +242,7 @@ async def test_registration_waits_for_dra_plugin_and_its_caller_is_where_the_ker
     peer = Path("/proc", str(call["peer_pid"]))
     assert _first_word(peer) == "/etc/vgpu-manager/registry/device-client"
     assert pod.cgroup_of(container) in _cgroups(peer)
-    assert str(call["peer_pid"]) in _processes_of(pod.cgroup_of(container))
+    assert call["peer_pid"] in cgroup_trees.processes(pod.cgroup_of(container))
     assert call["container_id"] == container
     assert not registering.done()
     thaw(node.stack.dra)
@@ -306,7 +307,3 @@ def _first_word(process: Path) -> str:
 
 def _cgroups(process: Path) -> set[str]:
     return {line.split(":", 2)[2] for line in (process / "cgroup").read_text().splitlines()}
-
-
-def _processes_of(cgroup: str) -> list[str]:
-    return next(Path("/sys/fs/cgroup").glob(f"*{cgroup}/cgroup.procs")).read_text().split()

@@ -29,6 +29,11 @@ def find(pattern: str) -> list[Path]:
     return [root / found for root in roots() for found in glob.iglob(pattern, root_dir=root, recursive=True)]
 
 
+def processes(cgroup: str) -> list[int]:
+    """Returns the PIDs of a cgroup in ascending order, from the first tree that has it."""
+    return sorted(map(int, find(f"{cgroup.lstrip('/')}/cgroup.procs")[0].read_text().split()))
+
+
 def remove(cgroups: Iterable[Path], *, within_s: float) -> None:
     """Ends every process in these cgroups and removes them with what is below; bears repetition.
 

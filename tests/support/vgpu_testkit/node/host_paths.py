@@ -6,6 +6,7 @@ processes in a mount namespace of their own, because the machine's directories a
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 from dataclasses import replace
 from pathlib import Path
@@ -16,6 +17,9 @@ from vgpu_simulator.node.folders import Node
 def put_onto_host_paths(node: Node) -> Node:
     """The same node by its new paths. Use only these from now on. What is written there stays in the node's own directory."""
     _mount("--make-rshared", "/")
+    for name in ("hosts", "resolv.conf"):  # in a container they are mounts, which an overlay does not show
+        if Path("/etc", name).exists():
+            shutil.copy(Path("/etc", name), node.root / "etc")
     merged = {
         "/etc": node.root / "etc",
         "/usr": node.driver_root / "usr",
