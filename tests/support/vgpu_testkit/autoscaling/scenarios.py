@@ -68,8 +68,8 @@ class Scenario(Site):
             time.sleep(poll_s)
 
     def doctor(self) -> str:
-        """What `kubectl vgpu doctor` prints. It always fails, because no real dra-plugin runs."""
-        return kubectl_vgpu(self.cluster, "doctor", expected=1)
+        """What `kubectl vgpu doctor` prints. Its exit status depends on the scenarios that run beside this one."""
+        return kubectl_vgpu(self.cluster, "doctor", expected={0, 1})
 
     def _template(self, short: str, instance_types: Sequence[str], labels: Mapping[str, str], spec: Object) -> Object:
         document = manuals_pool(f"{self.name}-{short}")
@@ -191,6 +191,11 @@ def play_alone(play: Play, cluster: Cluster, launched: Mapping[str, str]) -> Non
         scenario = Scenario(cluster, stack, launched)
         try:
             play(scenario)
+        except Exception as exc:
+            # pytest would show printed text under whichever test runs now.
+            lines = [line for line in cluster.log("autoscaler").read_text().splitlines() if scenario.name in line]
+            exc.add_note("\n".join(["The autoscaler's log about this scenario:", *lines]))
+            raise
         finally:
             cluster.api.delete(f"/apis/policy/v1/namespaces/{scenario.name}/poddisruptionbudgets")
             cluster.api.delete(scenario.replica_sets)
