@@ -46,9 +46,14 @@ class QuotaUsage:
             return [quota async for page in pages for quota in page["items"] if self.accounting.hard([quota])]
 
     async def pods(self, namespace: str, quotas: Sequence[Document], now_s: float) -> list[CountedPod]:
-        """The active pods. Unconverted pods count too, because they share the quota during a migration."""
-        path = f"/api/v1/namespaces/{namespace}/pods"
-        async with aclosing(self._api.pages(path, query={"fieldSelector": NOT_TERMINATED})) as pages:
+        """Lists the active pods that may be charged.
+
+        The short form charges only converted pods, which have its label. Legacy names also charge unconverted pods, which share
+        the quota during a migration, and which no selector finds.
+        """
+        path, settings = f"/api/v1/namespaces/{namespace}/pods", self.accounting.settings
+        query = {"fieldSelector": NOT_TERMINATED} | ({"labelSelector": settings.mark} if settings.is_short_form else {})
+        async with aclosing(self._api.pages(path, query=query)) as pages:
             return [self.counted(pod, quotas) async for page in pages for pod in page["items"] if is_active(pod, now_s)]
 
     def counted(self, pod: Document, quotas: Sequence[Document]) -> CountedPod:
