@@ -57,9 +57,9 @@ _ENFORCED: dict[str, dict[tuple[str, int], tuple[int, int]]] = {
 # By pod, what `why` says among other things. NODE stands for the node's name.
 _REASONS = {
     "ended": ("Succeeded",),
-    "too-large": ("200.0 GiB", "79.6 GiB (NODE, GPU 0)"),
-    "too-many": ("6 times 60.0 GiB and 40 %", "at most 4"),
-    "no-room": (("67.6 GiB and 50 %", "NODE, GPU 0", "without default/share")),
+    "too-large": ("200Gi", "81559Mi (NODE, GPU 0)"),
+    "too-many": ("6 times 60Gi and 40 %", "at most 4"),
+    "no-room": (("69271Mi and 50 %", "NODE, GPU 0", "without default/share")),
     "no-mig": ("MIG device", "all 2"),
     "no-classic": ("0 of 1", "NODE", "default/classic"),
     "no-template": ("ResourceClaimTemplate forgotten",),

@@ -276,10 +276,10 @@ def test_replicas_spread_unthrottled_and_an_overrun_is_explained_to_its_victim(
 
     workloads.wait_event(offender, "VgpuMemoryOverrun")
     shows(f"! overrun: default/{offender} uses 17.3 GiB more than its limit", command=("top",))
-    shows("overrun 17.3 GiB", "Overrun: container main uses 25.3 GiB", command=("describe", offender))
+    shows("overrun 17.3 GiB", "Overrun: container main uses 25900Mi", command=("describe", offender))
     shows(f"container main of pod default/{offender}: 17.3 GiB too much", command=("doctor",), expected=1)
     shows(
-        "uses 25.3 GiB of GPU memory, above its limit of 8Gi",
+        "uses 25900Mi of GPU memory, above its limit of 8Gi",
         "--limits=manager.nvidia.com/memory=31Gi",
         command=("why", offender),
     )

@@ -45,7 +45,7 @@ def test_each_question_has_its_answer_in_one_command(namespace: Namespace, tmp_p
         ([user], 8192, 30)
     ]
     assert f"{mine['node']} {mine['number']} default/{user}" in kubectl_vgpu(cluster, "who", f"{mine['node']}/{mine['number']}")
-    assert "largest has 79.6 GiB" in kubectl_vgpu(cluster, "why", too_large)
+    assert "largest has 81559Mi" in kubectl_vgpu(cluster, "why", too_large)
     assert "at most 7" in kubectl_vgpu(cluster, "why", too_many)
     assert "requested 8.0 GiB 30 % request gpu of the claim allocated 8.0 GiB 30 %" in kubectl_vgpu(cluster, "describe", user)
     wait_for_doctor(cluster, "all vgpu-manager services are ready", is_good=True)

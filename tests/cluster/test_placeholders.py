@@ -87,7 +87,7 @@ def test_karpenter_gets_placeholders_for_the_waiting_shares_and_nodeclaims_witho
         (too_large,) = submit(site, "too-large")
 
         _wait_gpus(site, 2)
-        assert "a new GPU has 80.0 GiB" in wait_denial(site, too_large)
+        assert "a new GPU has 80Gi" in wait_denial(site, too_large)
         assert {tuple(pod["spec"]["nodeSelector"].items()) for pod in placeholders(site.cluster)} == {tuple(OURS.items())}
         hold = {"key": holds.KEY, "value": site.api.get(first)["metadata"]["uid"], "effect": "NoSchedule"}
         rule = {

@@ -176,7 +176,7 @@ def test_selftest_leaves_nothing_when_it_is_killed_interrupted_or_blocked() -> N
         assert _interrupt_selftest("interrupted", signal.SIGINT) == 130
         assert _selftest_objects("-n interrupted") == ""
 
-    assert "900.0 GiB" in no_room.result()
+    assert "900Gi" in no_room.result()
     assert "lower --memory" in no_room.result()
     assert "quota: no-pods" in no_quota.result()
     assert _selftest_objects("-n vgpu-manager") + _selftest_objects("-n full") == ""

@@ -182,7 +182,7 @@ def test_rejections_change_nothing(namespace: Namespace, editor: User, tmp_path:
     assert f"patch pod {name}" in no_patch.type(f"{resize} 8Gi", code=1)
     assert "vgpu-manager-extensions" in no_patch.type("kubectl create --validate=false -f -", stdin=json.dumps(claim), code=1)
     namespace.claim(claim_spec(request("gpu", memory="70Gi", cores="1", count=4)))
-    assert "limited to 300 GiB" in editor.type(f"{resize} 40Gi", code=1)
+    assert "limited to 300Gi" in editor.type(f"{resize} 40Gi", code=1)
 
     assert _extensions(namespace, name) == []
     assert _limits(namespace, name) == [Slice(memory_bytes=4 * GIB, cores_percent=20)]

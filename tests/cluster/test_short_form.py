@@ -117,9 +117,9 @@ def test_quota_and_budget_count_shares_once_and_no_whole_gpu(namespace: Namespac
     cluster.api.wait_for(quota, lambda found: found["status"]["used"] == {key: "2", f"requests.{GPU}": "0"})
     assert apply(namespace, pod("p", limited({GPU: 3, MEMORY: "1Gi"}))) == Mentions(f"requested: {key}=3, used: {key}=2")
     assert apply(namespace, pod("p", limited({GPU: 2, MEMORY: "6Gi"}))) == Mentions(
-        f"container main ({MEMORY}: 6Gi, {GPU}: 2): namespace default is limited to 10 GiB", "and it alone requests 12 GiB"
+        f"container main ({MEMORY}: 6Gi, {GPU}: 2): namespace default is limited to 10Gi", "and it alone requests 12Gi"
     )
-    namespace.wait_event(namespace.create(pod("second", limited({GPU: 1, MEMORY: "3Gi"}))), "its claims have 8 GiB")
+    namespace.wait_event(namespace.create(pod("second", limited({GPU: 1, MEMORY: "3Gi"}))), "its claims have 8Gi")
 
 
 def test_mig_name_gets_a_static_instance_within_the_budget(namespace: Namespace, request: pytest.FixtureRequest) -> None:
@@ -135,7 +135,7 @@ def test_mig_name_gets_a_static_instance_within_the_budget(namespace: Namespace,
 
             (claim,) = vgpu.cluster.api.get(CLAIMS)["items"]
             assert [result["device"] for result in claim["status"]["allocation"]["devices"]["results"]] == ["gpu-7-mig-19-4-1"]
-            namespace.wait_event(namespace.create(pod("second", container)), "is limited to 15 GiB")
+            namespace.wait_event(namespace.create(pod("second", container)), "is limited to 15Gi")
     finally:
         namespace.clear()
         vgpu.stack.node.unite_gpu(_GPU7)
@@ -162,7 +162,7 @@ def test_mistakes_are_explained_at_apply_time(namespace: Namespace) -> None:
     assert tried(deployment(privileged)) == Mentions("Warning: its pods will be rejected", "privileged")
     assert tried(pod("p", privileged)) == Mentions("denied the request", "privileged")
     assert tried(deployment(box(memory=8))) == Mentions("Warning: its pods will be rejected", "did you mean 8Gi?")
-    assert tried(pod("p", box(memory="100Gi"))) == Mentions(f"container main ({MEMORY}: 100Gi): it needs 100.0 GiB of one GPU")
+    assert tried(pod("p", box(memory="100Gi"))) == Mentions(f"container main ({MEMORY}: 100Gi): it needs 100Gi of one GPU")
     assert tried(deployment(limited({GPU: 1, MEMORY: "8Gi"}))) == ""
     assert tried(deployment(limited({GPU: 17, MEMORY: "8Gi"}))) == Mentions("its pods will be rejected", f"{GPU} is 17")
     assert tried(pod("p", box(mem="8Gi"))) == Mentions(f"did you mean {MEMORY}?")

@@ -66,7 +66,7 @@ def _create_all(cluster: Cluster, names: list[str]) -> list[str]:
         try:
             cluster.api.create(_CLAIMS, _claim(name, "10Gi"))
         except ApiError as error:
-            if "is limited to 100 GiB of GPU memory" in str(error):
+            if "is limited to 100Gi of GPU memory" in str(error):
                 return ""
             raise
         return name
@@ -99,14 +99,12 @@ def test_denial_and_kubectl_vgpu_top_name_the_holders_of_the_budget(team: Cluste
     for name, memory in (("train", "60Gi"), ("notebook", "20Gi")):
         team.api.create(_CLAIMS, _claim(name, memory))
 
-    with pytest.raises(
-        ApiError, match=r"team-a .*100 GiB.*80 GiB .train 60 GiB, notebook 20 GiB.*40 GiB.*at most 20 GiB"
-    ) as denial:
+    with pytest.raises(ApiError, match=r"team-a .*100Gi.*80Gi .train 60Gi, notebook 20Gi.*40Gi.*at most 20Gi") as denial:
         team.api.create(_CLAIMS, _claim("more", "40Gi"))
 
-    facts = "namespace team-a is limited to 100 GiB of GPU memory; its claims have 80 GiB (train 60 GiB, notebook 20 GiB)"
+    facts = "namespace team-a is limited to 100Gi of GPU memory; its claims have 80Gi (train 60Gi, notebook 20Gi)"
     assert decode_causes({"details": denial.value.details}) == (OverBudget(capacity="memory", left=20 << 30, facts=facts),)
-    assert "team-a ▒▒▒▒▒· 80.0 GiB 100.0 GiB ▒····· 20 % 400 %" in kubectl_vgpu(team, "top")
+    assert "team-a ▒▒▒▒▒· 80Gi 100Gi ▒····· 20 % 400 %" in kubectl_vgpu(team, "top")
     team.api.create(_CLAIMS, _claim("more", "20Gi"))
 
 
@@ -130,7 +128,7 @@ def test_a_dry_run_leaves_nothing_behind(team: Cluster) -> None:
 def test_a_template_whose_claims_never_fit_is_rejected(team: Cluster) -> None:
     spec = claim_spec(request("gpu", memory="60Gi", cores="10", count=2))
 
-    with pytest.raises(ApiError, match=r"120 GiB.*at most 100 GiB"):
+    with pytest.raises(ApiError, match=r"120Gi.*at most 100Gi"):
         team.api.create(_TEMPLATES, {"metadata": {"name": "large"}, "spec": {"spec": spec}})
 
 
@@ -151,8 +149,7 @@ def test_a_pod_waits_for_the_budget_and_goes_on(team: Cluster) -> None:
 
 def _says_why(event: Object, pod: str) -> bool:
     return (
-        event["involvedObject"]["name"] == pod
-        and "is limited to 100 GiB of GPU memory; its claims have 60 GiB" in event["message"]
+        event["involvedObject"]["name"] == pod and "is limited to 100Gi of GPU memory; its claims have 60Gi" in event["message"]
     )
 
 
@@ -212,13 +209,13 @@ def test_gated_pods_leave_the_budget_to_others_and_it_holds_when_all_gates_open(
     gpus.api.create(_CLAIMS, _claim("direct", "40Gi"))
     _create_pod_with(gpus, "direct", [{"name": "gpu", "resourceClaimName": "direct"}], gates=())
     _wait_settled(gpus, scheduled=1, rejected=0)
-    assert "40.0 GiB 100.0 GiB" in kubectl_vgpu(gpus, "top")
+    assert "40Gi 100Gi" in kubectl_vgpu(gpus, "top")
 
     with ThreadPoolExecutor(len(queued)) as threads:
         list(threads.map(lambda name: _open_gate(gpus, name), queued))
     _, waiting = _wait_settled(gpus, scheduled=3, rejected=6)
     assert _allocated_claims(gpus) == 3
-    assert "100.0 GiB 100.0 GiB" in kubectl_vgpu(gpus, "top")
+    assert "100Gi 100Gi" in kubectl_vgpu(gpus, "top")
     assert "it waits for the GPU budget" in kubectl_vgpu(gpus, "why", waiting[0], f"--namespace={_TEAM}")
 
     gpus.api.delete(f"{_PODS}/direct")
@@ -248,7 +245,7 @@ def test_pod_that_is_retried_for_a_resource_quota_reserves_its_room_once(gpus: C
     events = gpus.api.wait_for(f"{_SPACE}/events", lambda found: str(found).count("create ResourceClaim") >= 5)
 
     assert "is limited to" not in str(events)
-    with pytest.raises(ApiError, match=r"its claims have 30 GiB .retried-gpu0-\w+ 30 GiB.,"):
+    with pytest.raises(ApiError, match=r"its claims have 30Gi .retried-gpu0-\w+ 30Gi.,"):
         gpus.api.create(_CLAIMS, _claim("more", "71Gi"))
 
 
@@ -263,7 +260,7 @@ def test_pod_starts_beside_its_old_claim_from_a_backup(gpus: Cluster) -> None:
     _wait_settled(gpus, scheduled=1, rejected=0)
     gpus.api.create(_CLAIMS, old[1])
 
-    assert "40.0 GiB 50.0 GiB" in kubectl_vgpu(gpus, "top")
+    assert "40Gi 50Gi" in kubectl_vgpu(gpus, "top")
 
 
 def test_budget_holds_behind_a_queue_that_is_too_long_to_list(team: Cluster) -> None:

@@ -90,7 +90,7 @@ def _check_faults(said: list[str], *expected: tuple[str, ...]) -> None:
         pytest.param(
             _request(memory="79Gi"),
             _request(memory="100Gi"),
-            ("100.0 GiB", "79.6 GiB (large, GPU 0)"),
+            ("100Gi", "81559Mi (large, GPU 0)"),
             id="more memory than any GPU has",
         ),
         pytest.param(
@@ -138,13 +138,13 @@ def _check_faults(said: list[str], *expected: tuple[str, ...]) -> None:
         pytest.param(
             _request("vgpu-manager", f"{_OURS}.productName == '{L4}'", memory="20Gi"),
             _request("vgpu-manager", f"{_OURS}.productName == '{L4}'", memory="40Gi"),
-            ("40.0 GiB", "22.5 GiB (small, GPU 0, of those that match its selectors)"),
+            ("40Gi", "23034Mi (small, GPU 0, of those that match its selectors)"),
             id="more memory than the chosen model has",
         ),
         pytest.param(
             _request("vgpu-manager", f"{_MEMORY}.compareTo(quantity('70Gi')) >= 0"),
             _request("vgpu-manager", f"{_MEMORY}.compareTo(quantity('90Gi')) >= 0"),
-            ("selector", "90.0 GiB", "79.6 GiB"),
+            ("selector", "90Gi", "81559Mi"),
             id="a larger GPU than any",
         ),
         pytest.param(
@@ -188,7 +188,7 @@ def test_one_alternative_that_a_gpu_can_serve_is_enough(cluster: Cluster) -> Non
         return claim_spec({"name": "gpu", "firstAvailable": wishes})
 
     assert _said(cluster, claim("200Gi", "40Gi")) == []
-    _check_faults(_said(cluster, claim("200Gi", "100Gi")), ("gpu/w0", "200.0 GiB"), ("gpu/w1", "100.0 GiB"))
+    _check_faults(_said(cluster, claim("200Gi", "100Gi")), ("gpu/w0", "200Gi"), ("gpu/w1", "100Gi"))
 
 
 def test_a_larger_gpu_follows_the_slices(cluster: Cluster) -> None:

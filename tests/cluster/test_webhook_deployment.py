@@ -247,7 +247,7 @@ def test_namespace_budget_is_enforced_with_the_webhooks_own_permissions(installe
     spec = claim_spec(request("gpu", memory="8Gi", cores="30"))
     installed.api.create(claims, {"metadata": {"name": "first"}, "spec": spec})
 
-    with pytest.raises(ApiError, match="namespace frugal is limited to 12 GiB of GPU memory; its claims have 8 GiB"):
+    with pytest.raises(ApiError, match="namespace frugal is limited to 12Gi of GPU memory; its claims have 8Gi"):
         installed.api.create(claims, {"metadata": {"name": "second"}, "spec": spec})
 
     installed.api.delete(f"{claims}/first")

@@ -63,5 +63,5 @@ def test_causes_and_types_of_0_6_0_keep_their_effect():
     assert world.choices() == [("gpus", "p5.4xlarge")]
     assert world.denials() == {
         "pod-0000": Mentions("node-a", "(the selectors of request r0 match no NVIDIA H100 80GB HBM3)"),
-        "pod-0001": Mentions("on g6.4xlarge", "a GPU there has 22.5 GiB and 100 cores"),
+        "pod-0001": Mentions("on g6.4xlarge", "a GPU there has 23034Mi and 100 cores"),
     }

@@ -129,6 +129,6 @@ def test_budget_holds_for_a_pod_that_kueue_admits(namespace: Namespace, kueue: K
     queued = _queue_pod(namespace, three, "high")
 
     assert kueue.usage(queued) == {"manager.nvidia.com/gpu-memory": "228Gi"}
-    namespace.wait_event(queued, "is limited to 304 GiB of GPU memory")
+    namespace.wait_event(queued, "is limited to 304Gi of GPU memory")
     namespace.delete(outside)
     namespace.wait_running(queued)

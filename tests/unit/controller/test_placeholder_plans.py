@@ -175,7 +175,7 @@ def test_share_above_the_configured_size_gets_no_node_at_all():
     world = World(gib=24)
     world.add(share(25, 10))
 
-    assert (world.gpus(), world.denials()) == ([], {"pod-0000": Mentions("needs 25.0 GiB", "a new GPU has 24.0 GiB")})
+    assert (world.gpus(), world.denials()) == ([], {"pod-0000": Mentions("needs 25Gi", "a new GPU has 24Gi")})
 
 
 @pytest.mark.parametrize(
@@ -184,14 +184,14 @@ def test_share_above_the_configured_size_gets_no_node_at_all():
         (
             [request("gpu-manager", capacity={"requests": {"memory": "100Gi"}})],
             (),
-            "a whole GPU of 100.0 GiB, but a new GPU has 80",
+            "a whole GPU of 100Gi, but a new GPU has 80Gi",
         ),
         (
             [request("gpu-manager", capacity={"requests": {"cores": "50"}})],
             (),
             "r0 has cores, which a whole GPU does not publish",
         ),
-        ([share(50, 10)] * 2, SAME, "do not fit together under its constraints, and a new GPU has 80.0 GiB"),
+        ([share(50, 10)] * 2, SAME, "do not fit together under its constraints, and a new GPU has 80Gi"),
     ],
 )
 def test_pod_that_no_gpu_of_the_configured_size_can_serve_gets_no_node_at_all(wanted, constraints, cause):

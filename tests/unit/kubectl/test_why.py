@@ -57,7 +57,7 @@ def why(cluster: Snapshot = BUSY, **asked: Any) -> list[str]:
     [
         pytest.param(
             {"memory": "200Gi", "cores": "10"},
-            Mentions("request gpu needs 200.0 GiB", "largest", "80.0 GiB (node-a, GPU 0); request less"),
+            Mentions("request gpu needs 200Gi", "largest", "80Gi (node-a, GPU 0); request less"),
             id="more than any GPU has",
         ),
         pytest.param(
@@ -72,19 +72,19 @@ def why(cluster: Snapshot = BUSY, **asked: Any) -> list[str]:
         ),
         pytest.param(
             {"memory": "70Gi", "cores": "10"},
-            "request gpu needs 70.0 GiB and 10 % of the compute of a GPU; the least allocated GPU has 60.0 GiB and 40 % left "
+            "request gpu needs 70Gi and 10 % of the compute of a GPU; the least allocated GPU has 60Gi and 40 % left "
             "(node-a, GPU 1); it would fit on node-a, GPU 0, without default/big",
             id="too little is free",
         ),
         pytest.param(
             {"memory": "1Gi"},
-            "request gpu needs 1.0 GiB and all of the compute of a GPU; the least allocated GPU has 60.0 GiB and 40 % left "
+            "request gpu needs 1Gi and all of the compute of a GPU; the least allocated GPU has 60Gi and 40 % left "
             "(node-a, GPU 1); it would fit on node-a, GPU 1, without default/one, default/two",
             id="no compute was asked for, so all of it",
         ),
         pytest.param(
             {"memory": "35Gi", "cores": "1", "count": 2},
-            "request gpu needs 2 times 35.0 GiB and 1 % of the compute of a GPU on one node, but at most 1 are free there; it "
+            "request gpu needs 2 times 35Gi and 1 % of the compute of a GPU on one node, but at most 1 are free there; it "
             "would fit on node-a without default/small",
             id="several GPUs",
         ),
@@ -102,7 +102,7 @@ def test_unhealthy_gpus_are_named_and_those_with_a_remark_are_not() -> None:
     cluster = snapshot_of([slice_of("node-a", share_device(0, taints=(XID,)), share_device(1, gib=10, taints=(INFORMS,)))], [])
 
     assert why(cluster, memory="20Gi", cores="10") == [
-        "request gpu needs 20.0 GiB and 10 % of the compute of a GPU, but no GPU that could serve it is schedulable",
+        "request gpu needs 20Gi and 10 % of the compute of a GPU, but no GPU that could serve it is schedulable",
         "these GPUs are unschedulable: node-a, GPU 0 (xid 79)",
     ]
 
@@ -118,7 +118,7 @@ def test_node_with_a_full_disk_is_named() -> None:
 
 def test_a_cluster_without_gpus_is_said_to_have_none() -> None:
     assert why(snapshot_of([]), memory="8Gi", cores="10") == [
-        "request gpu needs 8.0 GiB and 10 % of the compute of a GPU, but no node publishes any: run `kubectl vgpu doctor`"
+        "request gpu needs 8Gi and 10 % of the compute of a GPU, but no node publishes any: run `kubectl vgpu doctor`"
     ]
 
 
@@ -155,8 +155,8 @@ def test_requests_that_fit_alone_but_not_together_are_told_as_one() -> None:
     asked = _claim({"memory": "60Gi", "count": 2}, {"memory": "30Gi"})
 
     assert verdict(TWO_FREE, asked).reasons == [
-        "each request fits alone, but no node has room for all of them at once (r0: 2 times 60.0 GiB and 10 % of the compute "
-        "of a GPU; r1: 30.0 GiB and 10 % of the compute of a GPU); request less, or split them across pods"
+        "each request fits alone, but no node has room for all of them at once (r0: 2 times 60Gi and 10 % of the compute "
+        "of a GPU; r1: 30Gi and 10 % of the compute of a GPU); request less, or split them across pods"
     ]
     assert verdict(TWO_FREE, _claim({"memory": "60Gi", "count": 2}, {"memory": "20Gi"})).reasons == []
 
@@ -180,7 +180,7 @@ def test_one_alternative_that_fits_is_enough() -> None:
     large, small = alternative("large", "200Gi"), alternative("small", "8Gi")
 
     assert verdict(TWO_FREE, claim_of(large, small)).reasons == []
-    assert verdict(TWO_FREE, claim_of(large)).reasons[0].startswith("request gpu/large needs 200.0 GiB")
+    assert verdict(TWO_FREE, claim_of(large)).reasons[0].startswith("request gpu/large needs 200Gi")
 
 
 def test_an_unknown_device_class_is_named_with_those_that_exist() -> None:
@@ -221,7 +221,7 @@ def test_an_unknown_device_class_is_named_with_those_that_exist() -> None:
         ),
         (
             "device.capacity['manager.nvidia.com'].memory.compareTo(quantity('81Gi')) >= 0",
-            ["its selector requires a GPU with 81.0 GiB, but the largest has 80.0 GiB"],
+            ["its selector requires a GPU with 81Gi, but the largest has 80Gi"],
         ),
         (f"{_OURS}.productName == 'NVIDIA H100 80GB HBM3'", []),
         (f"{_OURS}.productName == 'A100' || true", []),

@@ -47,7 +47,7 @@ def test_no_node_has_room_for_all_shares_of_a_request() -> None:
 
     assert _explained(*_TWO, is_distinct=False, count=4, **large) == []
     assert _explained(*_TWO, is_distinct=False, count=5, **large) == [
-        "request gpu needs 5 times 39.0 GiB and 30 % of the compute of a GPU on one node, but no node has room for more than 4"
+        "request gpu needs 5 times 39Gi and 30 % of the compute of a GPU on one node, but no node has room for more than 4"
     ]
 
 

@@ -8,13 +8,13 @@ A deferred claim, such as that of a pod with a scheduling gate, is charged nothi
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Protocol
 
 from vgpu_kube import fields, share_size
 from vgpu_kube.documents import Document as Document
 from vgpu_kube.pods.resource_claims import ENTRY_ANNOTATION, EXTENDED_RESOURCE_ANNOTATION
-from vgpu_kube.quantity import parse_exactly, parse_quantity
+from vgpu_kube.quantity import parse_exactly, parse_quantity, round_up_to_mib
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_kube.scheduling import holds
 from vgpu_state import driver
@@ -29,24 +29,36 @@ _EXTENSION_LABEL = ("app.kubernetes.io/name", "vgpu-extension")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Amount:
-    """An amount of GPU memory and compute. 100 percent is the compute of one GPU."""
+    """An amount of GPU memory and compute. 100 percent is the compute of one GPU.
+
+    `shares` is the number of shares in it, each of which was rounded up to MiB.
+    """
 
     memory_bytes: int = 0
     cores_percent: int = 0
+    shares: int = field(default=0, compare=False, repr=False)
 
     def __add__(self, other: Amount) -> Amount:
-        return Amount(memory_bytes=self.memory_bytes + other.memory_bytes, cores_percent=self.cores_percent + other.cores_percent)
+        return Amount(
+            memory_bytes=self.memory_bytes + other.memory_bytes,
+            cores_percent=self.cores_percent + other.cores_percent,
+            shares=self.shares + other.shares,
+        )
 
     def __sub__(self, other: Amount) -> Amount:
         return self + other.times(-1)
 
     def times(self, count: int) -> Amount:
-        return Amount(memory_bytes=self.memory_bytes * count, cores_percent=self.cores_percent * count)
+        return Amount(
+            memory_bytes=self.memory_bytes * count, cores_percent=self.cores_percent * count, shares=self.shares * count
+        )
 
     def or_more(self, other: Amount) -> Amount:
         """Returns the larger memory and the larger compute of the two amounts."""
         return Amount(
-            memory_bytes=max(self.memory_bytes, other.memory_bytes), cores_percent=max(self.cores_percent, other.cores_percent)
+            memory_bytes=max(self.memory_bytes, other.memory_bytes),
+            cores_percent=max(self.cores_percent, other.cores_percent),
+            shares=max(self.shares, other.shares),
         )
 
 
@@ -59,9 +71,19 @@ class GpuBudget:
     cores_percent: int | None = None
 
     def allows(self, amount: Amount) -> bool:
-        return (self.memory_bytes is None or amount.memory_bytes <= self.memory_bytes) and (
+        memory_bytes = self.with_rounding(amount).memory_bytes
+        return (memory_bytes is None or amount.memory_bytes <= memory_bytes) and (
             self.cores_percent is None or amount.cores_percent <= self.cores_percent
         )
+
+    def with_rounding(self, total: Amount) -> GpuBudget:
+        """Returns the limits for this total. A budget that is not a whole number of MiB forgives the rounding of each share.
+
+        So 16G, which is 15258.8 MiB, holds two shares of 8G, which consume 7630 MiB each.
+        """
+        if self.memory_bytes is None or not self.memory_bytes % MIB or total.shares < 1:
+            return self
+        return replace(self, memory_bytes=(self.memory_bytes // MIB + total.shares) * MIB)
 
 
 class GpuSizes(Protocol):
@@ -233,10 +255,10 @@ def claim_amount(claim: Document, gpus: GpuSizes) -> Amount:
 
 def _memory_budget(text: str) -> int:
     """Parses a memory budget. It rejects a tiny one, because 200 bytes was probably meant as 200Gi."""
-    field = f"label {MEMORY_LABEL}"
-    if amount := parse_exactly(text, field=field):
-        share_size.check_memory(amount, who=field)
-    return parse_quantity(text, field=field)
+    label = f"label {MEMORY_LABEL}"
+    if amount := parse_exactly(text, field=label):
+        share_size.check_memory(amount, who=label)
+    return parse_quantity(text, field=label)
 
 
 def _results(claim: Document) -> Iterator[Document]:
@@ -250,7 +272,7 @@ def _allocated_amount(result: Document, gpus: GpuSizes) -> Amount | None:
     consumed = fields.consumed_capacity(result)
     if "memory" in consumed and "cores" in consumed:
         memory, cores = (parse_quantity(str(consumed[name]), field=name) for name in ("memory", "cores"))
-        return Amount(memory_bytes=memory, cores_percent=cores)
+        return Amount(memory_bytes=memory, cores_percent=cores, shares=1)
     return gpus.size(result["pool"], result["device"])
 
 
@@ -268,7 +290,7 @@ def _part(asked: RequestedDevices, whole: Amount) -> Amount:
     """Returns the request's charge for one device. Only a share can be less than the whole device."""
     memory, cores = asked.memory_bytes, asked.cores_percent
     wanted = Amount(
-        memory_bytes=whole.memory_bytes if memory is None else -(-memory // MIB) * MIB,  # the scheduler rounds up to MiB too
+        memory_bytes=whole.memory_bytes if memory is None else round_up_to_mib(memory),
         cores_percent=whole.cores_percent if cores is None else cores,
     )
-    return wanted if asked.kind is Kind.SHARE else wanted.or_more(whole)
+    return replace(wanted, shares=1) if asked.kind is Kind.SHARE else wanted.or_more(whole)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from decimal import ROUND_CEILING, Decimal
 
@@ -10,6 +11,7 @@ from vgpu_state.ids import shown
 from vgpu_state.units import GIB, MIB
 
 _FORM = re.compile(r"([+-]?(?:\d+\.?\d*|\.\d+))(?:([eE][+-]?\d{1,3})|([KMGTPE]i|[numkMGTPE]))?\Z", re.ASCII)
+_MISSPELT_SIZE = re.compile(r" *(\d{1,9}(?:\.\d{1,9})?) *([MGT])i?B? *", re.ASCII | re.IGNORECASE)
 _SUFFIX = {
     "n": Decimal("1e-9"),
     "u": Decimal("1e-6"),
@@ -40,7 +42,7 @@ def parse_exactly(text: str, *, field: str) -> Decimal:
     """
     match = _FORM.match(text) if len(text) <= 64 else None
     if match is None:
-        raise MalformedInput(f"{field} is {shown(text)}; expected a quantity such as 8Gi or 30")
+        raise MalformedInput(f"{field} is {shown(text)}; {_advise(text, field)}")
     number, exponent, suffix = match.groups()
     return Decimal(number + (exponent or "")) * _SUFFIX.get(suffix or "", Decimal(1))
 
@@ -59,6 +61,12 @@ def round_up_to_mib(amount_bytes: int) -> int:
     return -(-amount_bytes // MIB) * MIB
 
 
+def shown_quantity(quantity: object) -> str:
+    """Returns a stored quantity for a message. The API server stores 1.6Gi as "1717986918400m", which becomes "1639Mi"."""
+    millibytes = re.fullmatch(r"([0-9]{10,22})m", str(quantity))
+    return format_size(round_up_to_mib(-(-int(millibytes[1]) // 1000))) if millibytes else str(quantity)
+
+
 def shown_bytes(amount: Decimal | int) -> str:
     """An amount of memory for a message: "8192Mi", or "8192 bytes" if it is not a whole number of Mi.
 
@@ -72,3 +80,13 @@ def shown_bytes(amount: Decimal | int) -> str:
 def shown_gib(amount_bytes: int) -> str:
     """Formats memory for a table or a description, such as "79.6 GiB". It is rounded, so never compare or advise with it."""
     return f"{amount_bytes / GIB:.1f} GiB"
+
+
+def _advise(text: str, field: str) -> str:
+    """Returns what to write instead of an invalid quantity. A GPU's "GB" is binary, so 4GB becomes 4Gi."""
+    if "cores" in field:
+        return "expected a quantity such as 30"
+    if size := _MISSPELT_SIZE.fullmatch(text):
+        amount_bytes = math.ceil(Decimal(size[1]) * _SUFFIX[f"{size[2].upper()}i"])
+        return f"did you mean {format_size(round_up_to_mib(amount_bytes))}?"
+    return f"expected a quantity such as {'8Gi' if 'memory' in field else '8Gi or 30'}"

@@ -39,7 +39,7 @@ def why(cluster: Cluster = BUSY, **asked: Any) -> list[str]:
     [
         pytest.param(
             {"memory": "200Gi", "cores": "10"},
-            "request gpu needs 200.0 GiB of one GPU, but the largest has 80.0 GiB (node-a, GPU 0); request less",
+            "request gpu needs 200Gi of one GPU, but the largest has 80Gi (node-a, GPU 0); request less",
             id="more than any GPU has",
         ),
         pytest.param(
@@ -54,19 +54,19 @@ def why(cluster: Cluster = BUSY, **asked: Any) -> list[str]:
         ),
         pytest.param(
             {"memory": "70Gi", "cores": "10"},
-            "request gpu needs 70.0 GiB and 10 % of the compute of a GPU; the least allocated GPU has 60.0 GiB and "
+            "request gpu needs 70Gi and 10 % of the compute of a GPU; the least allocated GPU has 60Gi and "
             "40 % left (node-a, GPU 1); it would fit on node-a, GPU 0, without default/big",
             id="too little is free",
         ),
         pytest.param(
             {"memory": "1Gi"},
-            "request gpu needs 1.0 GiB and all of the compute of a GPU; the least allocated GPU has 60.0 GiB and "
+            "request gpu needs 1Gi and all of the compute of a GPU; the least allocated GPU has 60Gi and "
             "40 % left (node-a, GPU 1); it would fit on node-a, GPU 1, without default/one, default/two",
             id="no compute was requested, so all of it",
         ),
         pytest.param(
             {"memory": "25Gi", "cores": "1", "count": 4},
-            "request gpu needs 4 times 25.0 GiB and 1 % of the compute of a GPU on one node, but at most 3 are free there",
+            "request gpu needs 4 times 25Gi and 1 % of the compute of a GPU on one node, but at most 3 are free there",
             id="several GPUs",
         ),
     ],
@@ -83,7 +83,7 @@ def test_tainted_gpus_are_named_unless_the_taint_has_no_effect() -> None:
     cluster = read_cluster([slice_of("node-a", share_device(0, taints=(XID,)), share_device(1, gib=10, taints=(INFORMS,)))], [])
 
     assert why(cluster, memory="20Gi", cores="10") == [
-        "request gpu needs 20.0 GiB and 10 % of the compute of a GPU; the least allocated GPU has 10.0 GiB and 100 % left "
+        "request gpu needs 20Gi and 10 % of the compute of a GPU; the least allocated GPU has 10Gi and 100 % left "
         "(node-a, GPU 1)",
         "these GPUs are unschedulable: node-a, GPU 0 (xid 79)",
     ]
@@ -91,13 +91,13 @@ def test_tainted_gpus_are_named_unless_the_taint_has_no_effect() -> None:
 
 def test_a_cluster_without_gpus_is_said_to_have_none() -> None:
     assert why(Cluster(gpus=()), memory="8Gi", cores="10") == [
-        "request gpu needs 8.0 GiB and 10 % of the compute of a GPU, but no node publishes any: run `kubectl vgpu doctor`"
+        "request gpu needs 8Gi and 10 % of the compute of a GPU, but no node publishes any: run `kubectl vgpu doctor`"
     ]
 
 
 def test_whole_gpu_request_needs_a_gpu_without_shares() -> None:
     assert why(device_class="gpu-manager") == [
-        "request gpu needs a whole GPU; the least allocated GPU has 60.0 GiB and 40 % left (node-a, GPU 1); it would fit "
+        "request gpu needs a whole GPU; the least allocated GPU has 60Gi and 40 % left (node-a, GPU 1); it would fit "
         "on node-a, GPU 1, without default/one, default/two"
     ]
 
@@ -126,8 +126,8 @@ def test_requests_that_fit_alone_but_not_together_get_one_message() -> None:
     asked = parse_requests(_claim({"memory": "60Gi", "count": 2}, {"memory": "30Gi"}))
 
     assert explain_requests(asked, TWO_FREE.gpus) == [
-        "each request fits alone, but no node has room for all of them at once (r0: 2 times 60.0 GiB and 10 % of the "
-        "compute of a GPU; r1: 30.0 GiB and 10 % of the compute of a GPU); request less, or split them across pods"
+        "each request fits alone, but no node has room for all of them at once (r0: 2 times 60Gi and 10 % of the "
+        "compute of a GPU; r1: 30Gi and 10 % of the compute of a GPU); request less, or split them across pods"
     ]
     assert explain_requests(parse_requests(_claim({"memory": "60Gi", "count": 2}, {"memory": "20Gi"})), TWO_FREE.gpus) == []
 
@@ -151,7 +151,7 @@ def test_one_alternative_that_fits_is_enough() -> None:
     large, small = alternative("large", "200Gi"), alternative("small", "8Gi")
 
     assert explain_requests(parse_requests(claim_of(large, small)), TWO_FREE.gpus) == []
-    assert explain_requests(parse_requests(claim_of(large)), TWO_FREE.gpus)[0].startswith("request gpu/large needs 200.0 GiB")
+    assert explain_requests(parse_requests(claim_of(large)), TWO_FREE.gpus)[0].startswith("request gpu/large needs 200Gi")
 
 
 def test_an_unknown_device_class_is_named_with_those_that_exist() -> None:

@@ -24,7 +24,7 @@ from vgpu_testkit.nvidia.mig_layouts import LAYOUTS
 ONE = dynamic_node("node-a", gpus=1)
 HOLES = [claim("left", "left", device="gpu-0-mig-19-2-1"), claim("right", "right", device="gpu-0-mig-19-6-1")]
 SAME_GPU = [{"matchAttribute": "manager.nvidia.com/parentUUID"}]
-STILL_FITS = "one MIG device of these profiles would fit: 1g.10gb (9.8 GiB), 1g.20gb (19.6 GiB), 2g.20gb (19.6 GiB)"
+STILL_FITS = "one MIG device of these profiles would fit: 1g.10gb (9984Mi), 1g.20gb (20096Mi), 2g.20gb (20096Mi)"
 ALL_GPUS = request("gpu-manager", allocationMode="All", adminAccess=True)
 
 
@@ -58,10 +58,10 @@ def test_fragmentation_is_explained_with_what_would_fit() -> None:
 @pytest.mark.parametrize(
     ("wanted", "facts", "without"),
     [
-        (memory("20Gi"), ("with 20.0 GiB (3g.40gb)", "fragmented", "needs 0-3 or 4-7"), 1),
-        (memory("80Gi"), ("the largest profile that it can get is 7g.80gb with 79.2 GiB",), 0),
+        (memory("20Gi"), ("with 20Gi (3g.40gb)", "fragmented", "needs 0-3 or 4-7"), 1),
+        (memory("80Gi"), ("the largest profile that it can get is 7g.80gb with 81152Mi",), 0),
         (profile("7g.80gb"), ("takes 8 memory slices, but at most 6 are free",), 2),
-        (profile("3g.20gb"), ("3g.20gb, which no node publishes", "3g.40gb (39.5 GiB)"), 0),
+        (profile("3g.20gb"), ("3g.20gb, which no node publishes", "3g.40gb (40448Mi)"), 0),
         (profile("2g.20gb", count=3), ("at most 2 are free",), 1),
         (request("mig-manager", allocationMode="All"), ("placements overlap; request a count",), 0),
     ],
@@ -79,7 +79,7 @@ def test_twelve_memory_slices_are_allocated_and_explained() -> None:
     assert [on(slices, [], profile("1g.24gb", count=count)).fits for count in (4, 5)] == [True, False]
     assert on(slices, held, profile("2g.48gb")).reasons == [
         Mentions("has 0-2, 6-8 free, and 2g.48gb needs 0-5 or 6-11"),
-        "one MIG device of these profiles would fit: 1g.24gb (23.6 GiB)",
+        "one MIG device of these profiles would fit: 1g.24gb (24192Mi)",
     ]
 
 

@@ -37,8 +37,8 @@ def test_a_pending_companion_is_explained_by_its_own_gpu_while_others_are_free(t
     first, second = _why(terminal, pod_with("more", "more", node=""), extension_claim("more", gib=76) | {"status": {}})
 
     assert first == COMPANION
-    assert second.startswith("request gpu, whose selectors match 1 of the GPUs (NVIDIA H100 80GB HBM3), needs 76.0 GiB")
-    assert "72.0 GiB and 70 % left (node-a, GPU 3)" in second
+    assert second.startswith("request gpu, whose selectors match 1 of the GPUs (NVIDIA H100 80GB HBM3), needs 76Gi")
+    assert "72Gi and 70 % left (node-a, GPU 3)" in second
     assert "without" not in second  # only its own target is in the way
 
 

@@ -131,7 +131,7 @@ def test_converted_pod_is_told_to_leave_only_after_the_last_node(mixed, has_pool
 
     first, *others = mixed.why("web-0")
 
-    assert first == Mentions("200.0 GiB")
+    assert first == Mentions("200Gi")
     assert others.count(Mentions("memory=0,nvidia.com/gpu=1 && kubectl delete pod/web-0")) == (not has_pool)
 
 

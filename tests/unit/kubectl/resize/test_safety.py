@@ -98,7 +98,7 @@ def test_budget_advice_is_a_total(user: User, gpu: CrowdedGpu, has_causes: bool)
 
     assert message.splitlines() == [
         "cannot resize container main of pod notebook from 24Gi and 11 % of the compute to 44Gi and 12 % of the compute",
-        "- namespace default is limited to 40 GiB of GPU memory; its claims have 24 GiB (notebook-vgpu-1 16 GiB, small 8 GiB); "
+        "- namespace default is limited to 40Gi of GPU memory; its claims have 24Gi (notebook-vgpu-1 16Gi, small 8Gi); "
         "delete a claim, or ask an administrator to raise the budget",
         "- the closest size that fits is `--memory 40Gi`, if the GPU has room",
     ]

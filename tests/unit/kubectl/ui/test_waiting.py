@@ -79,7 +79,7 @@ def test_a_pod_waits_for_a_claim_or_for_a_resource(shown) -> None:
     found = shown(pending("claims", claim="waiting"), classic_pod("classic", 8))
 
     assert {pod: reasons[0].partition(",")[0] for pod, reasons in found.items()} == {
-        "default/claims": "request gpu needs 200.0 GiB of one GPU",
+        "default/claims": "request gpu needs 200Gi of one GPU",
         "default/classic": "it requests 8 nvidia.com/gpu",
     }
 

@@ -51,8 +51,8 @@ def test_selected_gpu_is_named_with_its_holder(selector: str) -> None:
     cluster = snapshot_of(MIXED, [held("other", 1, 1), held("holder", 20, 10, gpu=5)])
 
     assert verdict(cluster, claim_for(share(8, 10, selector))).reasons == [
-        "request r0, whose selectors match 1 of the GPUs (NVIDIA L4), needs 8.0 GiB and 10 % of the compute of a GPU; the least "
-        "allocated GPU has 2.5 GiB and 90 % left (node-a, GPU 5); it would fit on node-a, GPU 5, without default/holder"
+        "request r0, whose selectors match 1 of the GPUs (NVIDIA L4), needs 8Gi and 10 % of the compute of a GPU; the least "
+        "allocated GPU has 2554Mi and 90 % left (node-a, GPU 5); it would fit on node-a, GPU 5, without default/holder"
     ]
 
 
@@ -143,7 +143,7 @@ def test_only_a_complete_newest_generation_counts() -> None:
 
 
 def test_every_alternative_is_explained() -> None:
-    assert verdict(snapshot_of(ONE), claim_for([share(200, 1), share(100, 1)])).reasons == [Mentions("200"), Mentions("100")]
+    assert verdict(snapshot_of(ONE), claim_for([share(200, 1), share(100, 1)])).reasons == [Mentions("200Gi"), Mentions("100Gi")]
 
 
 @pytest.mark.parametrize(

@@ -77,8 +77,8 @@ def test_template_is_explained_until_its_claim_exists(terminal: Terminal) -> Non
     terminal.objects["resourceclaimtemplates"] = [template]
     status = {"phase": "Pending", "resourceClaimStatuses": [{"name": "gpu", "resourceClaimName": "waiting"}]}
 
-    assert reasons(terminal, resourceClaims=FROM_TEMPLATE) == [Mentions("100")]
-    assert reasons(terminal, {**PENDING, "status": status}, resourceClaims=FROM_TEMPLATE) == [Mentions("200")]
+    assert reasons(terminal, resourceClaims=FROM_TEMPLATE) == [Mentions("100Gi")]
+    assert reasons(terminal, {**PENDING, "status": status}, resourceClaims=FROM_TEMPLATE) == [Mentions("200Gi")]
 
 
 @pytest.mark.parametrize(
@@ -86,7 +86,7 @@ def test_template_is_explained_until_its_claim_exists(terminal: Terminal) -> Non
     [
         ("1Gi", [Mentions("nothing")]),
         ("75Gi", [Mentions("default/notebook"), Mentions("node-b", "cordoned")]),
-        ("200Gi", [Mentions("200")]),
+        ("200Gi", [Mentions("200Gi")]),
     ],
 )
 def test_excluded_node_is_named_only_if_it_would_help(terminal: Terminal, memory: str, expected: list[str]) -> None:
@@ -103,7 +103,7 @@ def test_allocated_claim_ties_the_pod_to_its_node(terminal: Terminal) -> None:
 
     found = reasons(terminal, resourceClaims=[{"name": name, "resourceClaimName": name} for name in ("small", "waiting")])
 
-    assert found == [Mentions("72.0 GiB"), Mentions("node-b", "claims", "node-a")]
+    assert found == [Mentions("72Gi"), Mentions("node-b", "claims", "node-a")]
 
 
 def test_cluster_without_gpus_is_distinguished_from_excluded_and_forbidden_gpus(terminal: Terminal) -> None:

@@ -31,7 +31,7 @@ CAUSE = (
 )
 ASK = "ask the cluster's operator, to whom `kubectl vgpu doctor` names them: docs/operate/overruns.md"
 OWN_FAULT = [Mentions("ran out of GPU memory", "its share is 8Gi"), Mentions("12Gi fits that allocation")]
-USES = "container main uses 24.0 GiB of GPU memory, above its limit of 8Gi, so other containers on its GPU can run out of memory"
+USES = "container main uses 24Gi of GPU memory, above its limit of 8Gi, so other containers on its GPU can run out of memory"
 SIZE = Mentions("29Gi fits that usage; run `kubectl vgpu resize web -n default --memory 29Gi`")
 
 
@@ -178,7 +178,7 @@ def test_harmless_overrun_of_another_container_of_the_pod_is_not_the_cause(scene
 def test_harmless_offender_gets_its_size_without_a_warning_about_others(scene):
     scene.event(OVERRUN, 90, message=overruns.overrun_message(replace(OWN, is_harmless=True), request_bytes=None))
 
-    assert scene.why() == ["container main uses 24.0 GiB of GPU memory, above its limit of 8Gi", SIZE]
+    assert scene.why() == ["container main uses 24Gi of GPU memory, above its limit of 8Gi", SIZE]
 
 
 def test_other_container_of_the_pod_can_be_the_cause(scene):
@@ -249,7 +249,7 @@ def test_stopped_offender_learns_what_happened_and_what_to_request(scene, has_re
         scene.event(*event)
 
     assert scene.why() == [
-        f"dra-plugin killed container main at {scene.time(50)}: it used 24.0 GiB of GPU memory, above its limit of 8Gi, and "
+        f"dra-plugin killed container main at {scene.time(50)}: it used 24Gi of GPU memory, above its limit of 8Gi, and "
         "other containers could not allocate their shares",
         SIZE,
     ]

@@ -279,7 +279,7 @@ def test_short_form_is_explained_by_its_limits(has_claim: bool) -> None:
 
     shortage, limits = evaluate_pending(pod, [WANTED if has_claim else {"spec": WANTED["spec"]}], FULL).reasons
 
-    assert shortage.startswith("container train needs 20.0 GiB")
+    assert shortage.startswith("container train needs 20Gi")
     assert limits == (
         "container train has manager.nvidia.com/memory: 20Gi (manager.nvidia.com/cores defaults to 10); to request less, change "
         "its limits and recreate the pod"

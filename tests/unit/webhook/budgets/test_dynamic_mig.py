@@ -78,7 +78,7 @@ async def test_larger_instance_than_was_charged_is_allocated_only_if_it_fits(lab
     small = mig_claim(mig())
     assert await lab.create(small) == ()
 
-    assert await allocate(lab, small, WHOLE) == (Mentions("100 GiB", "other"),)
+    assert await allocate(lab, small, WHOLE) == (Mentions("100Gi", "other"),)
     assert await allocate(lab, small, SMALLEST) == ()
 
 
@@ -88,14 +88,14 @@ async def test_instance_on_an_unknown_node_is_charged_the_largest_match(bench: B
     lab.server.put("resourceclaims", allocated(mig_claim(mig("3g.40gb"), name="other"), {"r0": "gpu-1-mig-9-4-4"}))
 
     assert charge(bench, allocated(small, {"r0": WHOLE}, node="new")) == (81152, 100)
-    assert await allocate(lab, small, WHOLE, node="new") == (Mentions("100 GiB", "other"),)
+    assert await allocate(lab, small, WHOLE, node="new") == (Mentions("100Gi", "other"),)
 
 
 async def test_ten_small_claims_fit_into_a_budget_of_100_gib(lab: Lab) -> None:
     for number in range(10):
         assert await lab.create(mig_claim(mig(memory="8Gi"), name=f"small-{number}")) == ()
 
-    assert await lab.create(mig_claim(mig(memory="8Gi"))) == (Mentions("100 GiB"),)
+    assert await lab.create(mig_claim(mig(memory="8Gi"))) == (Mentions("100Gi"),)
 
 
 @pytest.mark.parametrize("has_admin_access", [True, False])

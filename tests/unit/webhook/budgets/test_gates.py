@@ -38,7 +38,7 @@ async def test_only_an_extension_is_told_that_the_advice_is_not_a_total(lab: Lab
 
     plain, extended = await lab.create(share("other", 40)), await lab.create(extension)
 
-    assert plain == (Mentions("request at most 20 GiB"),)
+    assert plain == (Mentions("request at most 20Gi"),)
     assert extended == (*plain, Mentions("added to the container's size", "kubectl vgpu resize"))
 
 
@@ -57,7 +57,7 @@ async def test_released_pod_waits_for_allocations_but_not_for_other_released_pod
     lab.open_gates("a", "b")
 
     assert await lab.allocate("b-gpu", "b") == ()
-    assert await lab.allocate("a-gpu", "a") == (Mentions("100 GiB", "b-gpu 60 GiB", "this one requests 60 GiB"),)
+    assert await lab.allocate("a-gpu", "a") == (Mentions("100Gi", "b-gpu 60Gi", "this one requests 60Gi"),)
 
     lab.server.delete("resourceclaims", "b-gpu", "lab")
     assert await lab.allocate("a-gpu", "a") == ()
@@ -69,7 +69,7 @@ async def test_pending_claim_of_an_ungated_pod_keeps_its_room(lab: Lab) -> None:
     await lab.create(generated("direct", "gpu", 60))
     lab.open_gates("a")
 
-    assert await lab.allocate("a-gpu", "a") == (Mentions("direct-gpu 60 GiB"),)
+    assert await lab.allocate("a-gpu", "a") == (Mentions("direct-gpu 60Gi"),)
     assert await lab.create(share("more", 41))
     assert await lab.allocate("direct-gpu", "direct") == ()
 
@@ -103,8 +103,8 @@ async def test_claims_of_a_pod_are_allocated_together_or_not_at_all(lab: Lab) ->
 
     assert await lab.allocate("a-x", "a") == ()
     assert await lab.allocate("b-x", "b") == (
-        "namespace lab is limited to 100 GiB of GPU memory; its claims have 80 GiB (a-x 40 GiB, a-y 40 GiB), and the 2 claims of "
-        "this pod request 80 GiB; delete one, or request at most 20 GiB",
+        "namespace lab is limited to 100Gi of GPU memory; its claims have 80Gi (a-x 40Gi, a-y 40Gi), and the 2 claims of "
+        "this pod request 80Gi; delete one, or request at most 20Gi",
     )
     assert await lab.allocate("a-y", "a") == ()
 
@@ -120,7 +120,7 @@ async def test_pod_whose_claims_together_exceed_the_budget_gets_none(lab: Lab) -
     await lab.queue("a", x=60, y=60)
     lab.open_gates("a")
 
-    assert await lab.allocate("a-x", "a") == (Mentions("the 2 claims of this pod alone request 120 GiB"),)
+    assert await lab.allocate("a-x", "a") == (Mentions("the 2 claims of this pod alone request 120Gi"),)
 
 
 async def test_ungated_pods_do_not_deadlock_with_one_of_two_claims_each(lab: Lab) -> None:
@@ -143,7 +143,7 @@ async def test_last_claim_of_a_pod_is_validated_with_the_others_even_without_gpu
         assert await lab.create(generated(name, "gpu", 80)) == ()
 
     assert await lab.create(without_gpus("a", "nic")) == ()
-    assert await lab.create(without_gpus("b", "nic")) == (Mentions("a-gpu 80 GiB", "the 2 claims of this pod request 80 GiB"),)
+    assert await lab.create(without_gpus("b", "nic")) == (Mentions("a-gpu 80Gi", "the 2 claims of this pod request 80Gi"),)
     assert await lab.create(share("small", 20)) == ()
 
 
@@ -202,7 +202,7 @@ async def test_claim_of_a_gated_pod_is_charged_when_another_pod_uses_it(lab: Lab
     if not keeps_owner:
         lab.server.put("resourceclaims", share("decoy-gpu", 60))
 
-    assert await lab.allocate("decoy-gpu", "direct") == (Mentions("train 60 GiB"),)
+    assert await lab.allocate("decoy-gpu", "direct") == (Mentions("train 60Gi"),)
 
 
 @pytest.mark.parametrize("owner", ["missing", "recreated", "scheduled"])
@@ -214,7 +214,7 @@ async def test_new_claim_is_not_deferred_for_an_owner_that_is_not_queued(lab: La
     if owner == "scheduled":
         lab.server.put("pods", {**pod, "spec": {"nodeName": "node-a"}})
 
-    assert await lab.create(generated("a", "gpu", 60)) == (Mentions("full 100 GiB"),)
+    assert await lab.create(generated("a", "gpu", 60)) == (Mentions("full 100Gi"),)
 
 
 async def test_claims_of_a_deleted_queue_take_nothing_until_they_are_collected(lab: Lab) -> None:
@@ -247,7 +247,7 @@ async def test_second_claim_of_a_pod_is_validated_without_its_allocated_one(lab:
     assert await lab.allocate("a-x", "a") == ()
     lab.server.put("namespaces", budget_namespace(60))
 
-    assert await lab.allocate("a-y", "a") == (Mentions("(a-x 40 GiB), and this one requests 40 GiB"),)
+    assert await lab.allocate("a-y", "a") == (Mentions("(a-x 40Gi), and this one requests 40Gi"),)
 
 
 async def test_nothing_is_deferred_with_manifests_that_send_no_allocations(lab: Lab) -> None:
@@ -256,7 +256,7 @@ async def test_nothing_is_deferred_with_manifests_that_send_no_allocations(lab: 
     await lab.queue("a", gpu=60)
     lab.server.put("pods", gated(pending_pod("b", "gpu")))
 
-    assert await lab.create(generated("b", "gpu", 60)) == (Mentions("a-gpu 60 GiB"),)
+    assert await lab.create(generated("b", "gpu", 60)) == (Mentions("a-gpu 60Gi"),)
     assert not [request for request in lab.server.requests if request.endswith("pods")]
 
 

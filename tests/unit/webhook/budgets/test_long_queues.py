@@ -31,7 +31,7 @@ async def test_creation_and_allocation_list_neither_the_claims_nor_the_pods(queu
 
     assert await queue.create(share("direct", 40)) == ()
     assert await queue.allocate("q0-gpu", "q0") == ()
-    assert await queue.allocate("q1-gpu", "q1") == (Mentions("q0-gpu 60 GiB, direct 40 GiB"),)
+    assert await queue.allocate("q1-gpu", "q1") == (Mentions("q0-gpu 60Gi, direct 40Gi"),)
 
     assert queue.server.requests == [*_DECISION, "create leases", "get pods", *_DECISION, "update leases", "get pods", *_DECISION]
 
@@ -58,7 +58,7 @@ async def test_named_claim_counts_again_after_its_gated_pod_is_deleted(bench: Be
     queue.server.delete("pods", "waiting", "lab")
     await bench.settle()
 
-    assert await queue.create(share("next", 1)) == (Mentions("named 100 GiB"),)
+    assert await queue.create(share("next", 1)) == (Mentions("named 100Gi"),)
 
 
 async def test_claim_that_bypassed_the_webhook_counts_although_the_watch_has_stalled(bench: Bench, queue: Lab) -> None:
@@ -68,7 +68,7 @@ async def test_claim_that_bypassed_the_webhook_counts_although_the_watch_has_sta
     queue.server.put("resourceclaims", share("early", 100))
     queue.server.put("namespaces", budget_namespace(100))
 
-    assert await queue.create(share("next", 1)) == (Mentions("early 100 GiB"),)
+    assert await queue.create(share("next", 1)) == (Mentions("early 100Gi"),)
 
 
 @pytest.mark.parametrize("has_cache", [True, False], ids=["new", "4d309e48"])
@@ -84,7 +84,7 @@ async def test_allocation_counts_after_the_other_replica_has_dropped_its_reserva
 
     queue.validator = stalled
 
-    assert await queue.allocate("q1-gpu", "q1") == (Mentions("q0-gpu 60 GiB"),)
+    assert await queue.allocate("q1-gpu", "q1") == (Mentions("q0-gpu 60Gi"),)
 
 
 async def test_allocation_that_the_watch_has_missed_counts_after_its_reservation_has_expired(bench: Bench, queue: Lab) -> None:
@@ -92,7 +92,7 @@ async def test_allocation_that_the_watch_has_missed_counts_after_its_reservation
     await queue.allocate("q0-gpu", "q0")
     await bench.time.advance(91)
 
-    assert await queue.allocate("q1-gpu", "q1") == (Mentions("q0-gpu 60 GiB"),)
+    assert await queue.allocate("q1-gpu", "q1") == (Mentions("q0-gpu 60Gi"),)
 
 
 async def test_claim_counts_for_a_replica_whose_watch_has_missed_its_pod(bench: Bench, queue: Lab) -> None:
@@ -105,7 +105,7 @@ async def test_claim_counts_for_a_replica_whose_watch_has_missed_its_pod(bench: 
 
     queue.validator = stalled
 
-    assert await queue.create(share("next", 1)) == (Mentions("direct-gpu 100 GiB"),)
+    assert await queue.create(share("next", 1)) == (Mentions("direct-gpu 100Gi"),)
 
 
 async def test_replica_that_cannot_catch_up_says_why_before_the_deadline(queue: Lab) -> None:
@@ -126,7 +126,7 @@ async def test_rejection_is_not_turned_into_a_timeout_by_waiting_for_a_reservati
     await lab.review_creation(share("in-flight", 100))
 
     async with waiting.deadline(0.3):
-        assert await lab.create(share("next", 1)) == (Mentions("in-flight 100 GiB"),)
+        assert await lab.create(share("next", 1)) == (Mentions("in-flight 100Gi"),)
 
 
 async def test_short_queue_is_listed_without_permission_to_watch_pods(bench: Bench, lab: Lab) -> None:
@@ -136,7 +136,7 @@ async def test_short_queue_is_listed_without_permission_to_watch_pods(bench: Ben
     lab.server.put("pods", pending_pod("direct", "gpu"))
 
     assert await lab.create(generated("direct", "gpu", 100)) == ()
-    assert await lab.create(share("next", 1)) == (Mentions("direct-gpu 100 GiB"),)
+    assert await lab.create(share("next", 1)) == (Mentions("direct-gpu 100Gi"),)
     await bench.time.advance(60)
     assert lab.server.requests.count("list pods") < 30
 
@@ -160,7 +160,7 @@ async def test_replica_whose_watch_has_missed_a_recreated_namespace_uses_the_new
 
     lab.validator = stalled
 
-    assert await lab.create(share("next", 1)) == (Mentions("in-flight 100 GiB"),)
+    assert await lab.create(share("next", 1)) == (Mentions("in-flight 100Gi"),)
     assert lab.server.names("leases") == ["gpu-budget-new-uid"]
 
 
@@ -168,7 +168,7 @@ async def test_lowered_budget_applies_before_the_watch_has_seen_it(lab: Lab) -> 
     with lab.server.watches_delayed():
         lab.server.put("namespaces", budget_namespace(10))
 
-        assert await lab.create(share("next", 11)) == (Mentions("limited to 10 GiB"),)
+        assert await lab.create(share("next", 11)) == (Mentions("limited to 10Gi"),)
 
 
 async def test_charge_of_a_claim_follows_the_gpus_its_class_and_its_allocation(bench: Bench, lab: Lab) -> None:
@@ -184,13 +184,13 @@ async def test_charge_of_a_claim_follows_the_gpus_its_class_and_its_allocation(b
     lab.server.put("deviceclasses", whole_gpus)
     lab.server.put("resourceslices", slice_of("small", gpu(0, L4)))
     whole = lab.server.put("resourceclaims", claim("whole", a=devices("mine")))
-    assert await charge() == (Mentions("whole 22.4 GiB"),)
+    assert await charge() == (Mentions("whole 23034Mi"),)
 
     lab.server.put("resourceslices", slice_of("node-a", gpu(0)))
-    assert await charge() == (Mentions("whole 79.6 GiB"),)
+    assert await charge() == (Mentions("whole 81559Mi"),)
 
     lab.server.put("deviceclasses", only_l4)
-    assert await charge() == (Mentions("whole 22.4 GiB"),)
+    assert await charge() == (Mentions("whole 23034Mi"),)
 
     lab.server.put("resourceclaims", allocated(whole, {"a": "gpu-0"}))
-    assert await charge() == (Mentions("whole 79.6 GiB"),)
+    assert await charge() == (Mentions("whole 81559Mi"),)

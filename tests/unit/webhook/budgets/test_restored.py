@@ -28,17 +28,17 @@ async def test_restored_pod_starts_whichever_claim_is_created_first(lab: Lab, ma
         assert await lab.create(document) == ()
 
     assert await lab.allocate("a-gpu", "a") == ()
-    assert await lab.allocate("old", "other") == (Mentions("a-gpu 60 GiB"),)
+    assert await lab.allocate("old", "other") == (Mentions("a-gpu 60Gi"),)
 
 
 async def test_restored_claim_is_charged_once_it_is_allocated(lab: Lab) -> None:
     await lab.create(restored(_GENERATED))
 
     assert await lab.allocate("old", "other") == ()
-    assert await lab.create(share("next", 41)) == (Mentions("old 60 GiB"),)
+    assert await lab.create(share("next", 41)) == (Mentions("old 60Gi"),)
 
 
-@pytest.mark.parametrize(("marks", "rejections"), [(_GENERATED, (Mentions("old 60 GiB"),)), (_EXTENSION, ())])
+@pytest.mark.parametrize(("marks", "rejections"), [(_GENERATED, (Mentions("old 60Gi"),)), (_EXTENSION, ())])
 async def test_restored_claim_that_a_pod_names_is_charged_unless_it_is_an_extension(
     lab: Lab, marks: Object, rejections: tuple[str, ...]
 ) -> None:
@@ -52,11 +52,11 @@ async def test_claim_of_a_pod_group_is_charged_at_its_creation(lab: Lab) -> None
     group = {"apiVersion": "scheduling.k8s.io/v1alpha2", "kind": "PodGroup", "name": "g", "uid": "g", "controller": True}
     await lab.create(restored({**_GENERATED, "ownerReferences": [group]}))
 
-    assert await lab.create(share("next", 41)) == (Mentions("old 60 GiB"),)
+    assert await lab.create(share("next", 41)) == (Mentions("old 60Gi"),)
 
 
 async def test_restored_claim_is_charged_with_manifests_that_send_no_allocations(lab: Lab) -> None:
     lab.has_allocation_entries = False
     await lab.create(share("full", 100))
 
-    assert await lab.create(restored(_GENERATED)) == (Mentions("full 100 GiB"),)
+    assert await lab.create(restored(_GENERATED)) == (Mentions("full 100Gi"),)

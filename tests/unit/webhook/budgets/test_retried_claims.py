@@ -26,7 +26,7 @@ async def test_retried_pod_reserves_its_room_once(lab: Lab, user: str) -> None:
 
     assert [await lab.review_creation(attempt(number), user) for number in range(5)] == [()] * 5
 
-    assert await lab.create(share("next", 61)) == (Mentions("its claims have 40 GiB (a-gpu-4 40 GiB)"),)
+    assert await lab.create(share("next", 61)) == (Mentions("its claims have 40Gi (a-gpu-4 40Gi)"),)
     assert await lab.create(share("next", 60)) == ()
 
 
@@ -35,14 +35,14 @@ async def test_other_pods_and_entries_reserve_separately(lab: Lab, other: Object
     await lab.review_creation(attempt(0))
     await lab.review_creation(other)
 
-    assert await lab.create(share("next", 21)) == (Mentions("its claims have 80 GiB"),)
+    assert await lab.create(share("next", 21)) == (Mentions("its claims have 80Gi"),)
 
 
 async def test_claims_with_a_forged_owner_reserve_separately(lab: Lab) -> None:
     lab.server.put("pods", pending_pod("a", "gpu"))
 
     assert [bool(await lab.review_creation(attempt(number), "tenant")) for number in range(3)] == [False, False, True]
-    assert await lab.review_creation(attempt(3)) == (Mentions("its claims have 80 GiB"),)
+    assert await lab.review_creation(attempt(3)) == (Mentions("its claims have 80Gi"),)
 
 
 async def test_earlier_attempt_that_was_stored_counts_even_if_the_watch_has_missed_it(lab: Lab) -> None:
@@ -54,7 +54,7 @@ async def test_earlier_attempt_that_was_stored_counts_even_if_the_watch_has_miss
     lab.server.delete("resourceclaims", "idle", "lab")  # the number of claims stays the same
 
     assert await lab.create(attempt(1)) == ()
-    assert await lab.create(share("next", 21)) == (Mentions("a-gpu-0 40 GiB, a-gpu-1 40 GiB"),)
+    assert await lab.create(share("next", 21)) == (Mentions("a-gpu-0 40Gi, a-gpu-1 40Gi"),)
 
 
 async def test_attempt_that_has_timed_out_does_not_void_its_retry(bench: Bench, lab: Lab) -> None:
@@ -71,4 +71,4 @@ async def test_attempt_that_has_timed_out_does_not_void_its_retry(bench: Bench, 
 
     assert await lab.review_creation(attempt(1)) == ()
 
-    assert await other == (Mentions("its claims have 40 GiB (a-gpu-1 40 GiB)"),)
+    assert await other == (Mentions("its claims have 40Gi (a-gpu-1 40Gi)"),)

@@ -25,29 +25,26 @@ TAKEN = {"b": _amount(40, 10), "a": _amount(80, 10), "d": _amount(10, 10), "c": 
             _amount(40, 10),
             GpuBudget(namespace="team-a", memory_bytes=200 * GIB),
             [
-                "namespace team-a is limited to 200 GiB of GPU memory; its claims have 179.9 GiB (a 80 GiB, b 40 GiB, c 40 "
-                "GiB, 2 more), and this one requests 40 GiB; delete one, or request at most 20 GiB"
+                "namespace team-a is limited to 200Gi of GPU memory; its claims have 184268Mi (a 80Gi, b 40Gi, c 40Gi, "
+                "2 more), and this one requests 40Gi; delete one, or request at most 20531Mi"
             ],
         ),
         (
             _amount(300, 10),
             GpuBudget(namespace="team-a", memory_bytes=200 * GIB),
-            [
-                "namespace team-a is limited to 200 GiB of GPU memory, and this claim alone requests 300 GiB; request at most "
-                "20 GiB"
-            ],
+            ["namespace team-a is limited to 200Gi of GPU memory, and this claim alone requests 300Gi; request at most 20531Mi"],
         ),
         (
             _amount(1, 10),
             GpuBudget(namespace="team-a", memory_bytes=0),
-            ["namespace team-a is limited to 0 GiB of GPU memory, and this claim alone requests 1 GiB"],
+            ["namespace team-a is limited to 0Mi of GPU memory, and this claim alone requests 1Gi"],
         ),
         (
             _amount(40, 30),
             GpuBudget(namespace="team-a", memory_bytes=180 * GIB, cores_percent=60),
             [
-                "namespace team-a is limited to 180 GiB of GPU memory; its claims have 179.9 GiB (a 80 GiB, b 40 GiB, c 40 "
-                "GiB, 2 more), and this one requests 40 GiB; delete one",
+                "namespace team-a is limited to 180Gi of GPU memory; its claims have 184268Mi (a 80Gi, b 40Gi, c 40Gi, "
+                "2 more), and this one requests 40Gi; delete one",
                 "namespace team-a is limited to 60 % of GPU compute; its claims have 50 % (a 10 %, b 10 %, c 10 %, 2 more), "
                 "and this one requests 30 %; delete one, or request at most 10 %",
             ],
@@ -75,5 +72,5 @@ def test_denial_has_the_free_amount_as_its_cause_and_omits_claims_that_take_noth
 
     (denial,) = explain_over_budget(_amount(20, 10), GpuBudget(namespace="team-a", memory_bytes=40 * GIB), taken)
 
-    facts = "namespace team-a is limited to 40 GiB of GPU memory; its claims have 30 GiB (train 30 GiB)"
+    facts = "namespace team-a is limited to 40Gi of GPU memory; its claims have 30Gi (train 30Gi)"
     assert denial.cause == OverBudget(capacity="memory", left=10 * GIB, facts=facts)

@@ -264,8 +264,8 @@ async def test_retry_is_not_denied_because_of_the_first_attempt() -> None:
     assert not (await world.ask(60, 0, name="train")).refusals
     assert not (await world.ask(60, 1, name="train")).refusals
     assert (await world.ask(60, 1, name="other")).refusals == (
-        "namespace team-a is limited to 100 GiB of GPU memory; its claims have 60 GiB (train 60 GiB), and this one requests 60 "
-        "GiB; delete one, or request at most 40 GiB",
+        "namespace team-a is limited to 100Gi of GPU memory; its claims have 60Gi (train 60Gi), and this one requests 60Gi; "
+        "delete one, or request at most 40Gi",
     )
 
 
@@ -288,7 +288,7 @@ async def test_a_template_is_rejected_only_if_none_of_its_claims_can_ever_fit() 
 
     assert (await world.ask_template(100)).refusals == ()
     assert (await world.ask_template(101)).refusals == (
-        "namespace team-a is limited to 100 GiB of GPU memory, and this claim alone requests 101 GiB; request at most 100 GiB",
+        "namespace team-a is limited to 100Gi of GPU memory, and this claim alone requests 101Gi; request at most 100Gi",
     )
 
 

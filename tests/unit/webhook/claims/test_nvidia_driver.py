@@ -131,7 +131,7 @@ async def test_template_is_charged_as_its_claims_will_be(bench: Bench) -> None:
         template = template_of(claim(a=devices(GPU, selector=f"{THEIRS}.productName.contains('{model}')")))
         return (await validator(creation("resourceclaimtemplates", template))).refusals
 
-    assert (await rejections("L4"), await rejections("H100")) == ((), (Mentions("limited to 30 GiB"),))
+    assert (await rejections("L4"), await rejections("H100")) == ((), (Mentions("limited to 30Gi"),))
 
 
 async def test_users_class_that_still_selects_nvidias_driver_gets_a_warning(bench: Bench) -> None:

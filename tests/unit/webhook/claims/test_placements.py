@@ -26,7 +26,7 @@ async def _dynamic_h100(bench: Bench) -> None:
 
 async def test_20gi_warns_of_the_40_gb_instance_and_names_the_amount_for_the_smaller_one(bench: Bench) -> None:
     warning = (
-        "request r0 gets a 3g.40gb instance on NVIDIA H100 80GB HBM3, because 1g.20gb has only 19.6 GiB; for 1g.20gb, request at "
+        "request r0 gets a 3g.40gb instance on NVIDIA H100 80GB HBM3, because 1g.20gb has only 20096Mi; for 1g.20gb, request at "
         "most 20096Mi"
     )
 

@@ -239,7 +239,7 @@ async def test_rejection_of_the_template_names_the_limits_and_no_request(bench: 
     reason = f'admission webhook "claims.manager.nvidia.com" denied the request: {error}'
 
     assert explain_rejection(reason, "main", {"cpu": "1", MEMORY: "100Gi", "nvidia.com/gpu": "1"}) == Mentions(
-        f"container main ({MEMORY}: 100Gi, nvidia.com/gpu: 1): it needs 100.0 GiB of one GPU"
+        f"container main ({MEMORY}: 100Gi, nvidia.com/gpu: 1): it needs 100Gi of one GPU"
     )
 
 
@@ -285,6 +285,7 @@ async def test_added_cores_cannot_be_had_by_a_resize(mutator: ShortFormConverter
     ("container", "warnings"),
     [
         (box(memory="8Gi"), ()),
+        (box(memory="1717986918400m"), (Mentions("container main", "whole number of bytes; write 1639Mi"),)),
         (box("Not_a_name", memory="8Gi"), (Mentions("its pods will be rejected", "Not_a_name"),)),
         (box(memory=8), (Mentions("its pods will be rejected", "did you mean 8Gi?"),)),
         (box(memory="8Gi") | {"securityContext": {"privileged": True}}, (Mentions("its pods will be rejected", "privileged"),)),
@@ -360,3 +361,13 @@ async def test_quota_admits_two_pods_by_their_totals(bench: Bench, key: str, har
     assert (await validator(creation("pods", third))).refusals == (
         Mentions(f"exceeded quota: gpus, requested: {key}={numbers[0]}, used: {key}={numbers[1]}, limited: {key}={hard}"),
     )
+
+
+@pytest.mark.usefixtures("mutator")
+async def test_quota_reads_no_pod_without_a_share(bench: Bench) -> None:
+    bench.server.put("pods", converted(named("share", box(memory="8Gi"))))
+    bench.server.put("pods", named("plain", box()))
+
+    listed = await QuotaUsage(bench.api, bench.view, SETTINGS, unit_mib=1).pods("lab", [], 0)
+
+    assert [counted.name for counted in listed] == ["share"]

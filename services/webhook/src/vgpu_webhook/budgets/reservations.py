@@ -87,12 +87,13 @@ def _encode(reservation: Reservation) -> dict[str, Any]:
         "memory": amount.memory_bytes,
         "cores": amount.cores_percent,
         "end": reservation.end_s,
+        "shares": amount.shares,
         **slot,
     }
 
 
 def _decode(key: str, fields: Document) -> Reservation:
-    amount = Amount(memory_bytes=fields["memory"], cores_percent=fields["cores"])
+    amount = Amount(memory_bytes=fields["memory"], cores_percent=fields["cores"], shares=fields.get("shares", 0))
     uid = key.removesuffix(_ALLOCATION)
     claim = ChargedClaim(uid=uid, name=fields["name"], amount=amount, is_allocated=uid != key, slot=fields.get("slot", ""))
     return Reservation(claim=claim, end_s=fields["end"])

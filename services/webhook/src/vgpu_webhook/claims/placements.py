@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import chain
 
-from vgpu_kube.quantity import shown_bytes, shown_gib
+from vgpu_kube.quantity import format_size
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_kube.requests.hardware import DeviceModel, Hardware
 from vgpu_kube.requests.placements import STATIC_ONLY, model_of, profile_of, rank, select
@@ -76,7 +76,8 @@ def _explain_near_miss(asked: RequestedDevices, placements: Collection[DeviceMod
         if gets and missed:
             yield (
                 f"request {asked.request} gets a {profile_of(gets)} instance on {model}, because {profile_of(missed)} has only "
-                f"{shown_gib(missed.memory_bytes)}; for {profile_of(missed)}, request at most {shown_bytes(missed.memory_bytes)}"
+                f"{format_size(missed.memory_bytes)}; for {profile_of(missed)}, request at most "
+                f"{format_size(missed.memory_bytes)}"
             )
 
 
@@ -93,5 +94,5 @@ def _explain_all(asked: RequestedDevices, *, has_others: bool) -> str:
 
 def _explain_no_profile(asked: RequestedDevices, published: Collection[DeviceModel]) -> str:
     profiles = sorted({(device.memory_bytes, profile_of(device)) for device in published})
-    listed = ", ".join(f"{name} ({shown_bytes(size)})" for size, name in profiles)
+    listed = ", ".join(f"{name} ({format_size(size)})" for size, name in profiles)
     return f"request {asked.request} matches no MIG device and will wait; nodes can create {listed}"

@@ -189,7 +189,8 @@ class ShortFormConverter(LegacyConverter):
         answer, changes = await self._convert(replace(review, object=pod, is_dry_run=True))
         if changes:
             spec = next(operation["value"] for operation in changes.patch if operation["path"] == "/spec")
-            answer = replace(answer, refusals=(await self._validate({**pod, "spec": spec}, changes.templates)).refusals)
+            errors = (await self._validate({**pod, "spec": spec}, changes.templates)).refusals
+            answer = replace(answer, refusals=errors, warnings=(*short_form.explain_fractions(pod), *answer.warnings))
         return as_warnings(answer)
 
     async def serve(self, is_installed: Callable[[], bool] = lambda: False) -> None:

@@ -12,7 +12,7 @@ from enum import StrEnum
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
-from vgpu_kube.quantity import parse_exactly, shown_gib
+from vgpu_kube.quantity import format_size, parse_exactly, round_up_to_mib
 from vgpu_state import driver
 from vgpu_state.errors import MalformedInput
 
@@ -69,13 +69,17 @@ class RequestedDevices:
         return _rounded_up(self.cores)
 
     @property
+    def shown_memory(self) -> str:
+        """The memory that one requested device consumes, such as "8Gi"."""
+        return "all memory" if self.memory_bytes is None else format_size(round_up_to_mib(self.memory_bytes))
+
+    @property
     def words(self) -> str:
-        """A description of one requested device, such as "8.0 GiB and 30 % of the compute of a GPU"."""
+        """A description of one requested device, such as "8Gi and 30 % of the compute of a GPU"."""
         if self.kind is Kind.WHOLE:
             return "a whole GPU"
-        memory = "all memory" if self.memory_bytes is None else shown_gib(self.memory_bytes)
         cores = "all of the compute" if self.cores_percent is None else f"{self.cores_percent} % of the compute"
-        return f"{memory} and {cores} of a GPU"
+        return f"{self.shown_memory} and {cores} of a GPU"
 
 
 def read_requests(spec: Document, kind_of: Callable[[Document], Kind]) -> tuple[tuple[RequestedDevices, ...], ...]:

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from difflib import get_close_matches
 
-from vgpu_kube.quantity import shown_gib
+from vgpu_kube.quantity import format_size
 from vgpu_kube.requests.asked import CAPACITIES, Kind, RequestedDevices
 from vgpu_kube.requests.denials import LargerThanAnyGpu, with_cause
 from vgpu_state import driver
@@ -40,7 +40,7 @@ def explain_too_large(asked: RequestedDevices, most: RequestCeiling) -> Iterator
         yield f"{who} specifies memory, but no GPU reports a memory size, as with unified memory ({most.place}); remove `memory`"
     elif (asked.memory_bytes or 0) > most.memory_bytes:
         yield with_cause(
-            f"{who} needs {shown_gib(asked.memory_bytes or 0)} of one GPU, but the largest has {shown_gib(most.memory_bytes)} "
+            f"{who} needs {asked.shown_memory} of one GPU, but the largest has {format_size(most.memory_bytes)} "
             f"({most.place}); request less",
             LargerThanAnyGpu(),
         )

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Mapping
 from difflib import get_close_matches
 
 from vgpu_kube.cel import matching, syntax
-from vgpu_kube.quantity import parse_quantity, shown_gib
+from vgpu_kube.quantity import format_size, parse_quantity, round_up_to_mib
 from vgpu_state import driver
 from vgpu_state.errors import MalformedInput
 
@@ -35,7 +35,8 @@ def explain_selector(expression: str, attributes: Attributes, *, largest_bytes: 
             yield f"its selector uses attributes of `{domain}`; this driver's attributes are in `{driver.NAME}`"
     for wanted_bytes in map(_minimum_bytes, syntax.conditions(tree)):
         if wanted_bytes > largest_bytes:
-            yield f"its selector requires a GPU with {shown_gib(wanted_bytes)}, but the largest has {shown_gib(largest_bytes)}"
+            wanted_size = format_size(round_up_to_mib(wanted_bytes))
+            yield f"its selector requires a GPU with {wanted_size}, but the largest has {format_size(largest_bytes)}"
 
 
 def shown_value(value: object) -> str:

@@ -35,7 +35,7 @@ def format_replicas(count: int) -> str:
 
 def format_quantity(amount_bytes: int) -> str:
     """Formats the amount as a manifest or `--memory` accepts it. Shares are allocated in whole Mi."""
-    return f"{amount_bytes >> 20}Mi" if amount_bytes % (1 << 30) else f"{amount_bytes >> 30}Gi"
+    return quantities.format_size(amount_bytes)
 
 
 def format_duration(seconds: float | None) -> str:

@@ -9,7 +9,7 @@ from vgpu_controller.placeholders.policy.attempts import EVERY_ZONE, RETRY_HOURS
 from vgpu_controller.placeholders.policy.demand import Demand, is_within
 from vgpu_kube.budgets import Amount
 from vgpu_kube.pods.short_form import GPU
-from vgpu_kube.quantity import shown_gib
+from vgpu_kube.quantity import format_size
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 
 UNKNOWN_BYTES = 1 << 60
@@ -23,7 +23,7 @@ def explain_size(demand: Demand, gpu: Amount) -> str | None:
     """Returns why no number of such GPUs can serve the pod, or None."""
     if not assume_claims(demand.needs).explain_misfit(assume_gpus(gpu, count_most_gpus(demand.needs))):
         return None
-    memory = "" if gpu.memory_bytes == UNKNOWN_BYTES else f"{shown_gib(gpu.memory_bytes)} and "
+    memory = "" if gpu.memory_bytes == UNKNOWN_BYTES else f"{format_size(gpu.memory_bytes)} and "
     size = f"a new GPU has {memory}{gpu.cores_percent} cores"
     for need in demand.needs:
         if need.asked.kind is Kind.WHOLE and need.asked.cores is not None:
@@ -85,5 +85,5 @@ def _with_advice(cause: str) -> str:
 
 def _describe(asked: RequestedDevices) -> str:
     if asked.kind is Kind.WHOLE:
-        return f"a whole GPU of {shown_gib(asked.memory_bytes or 0)}"
+        return f"a whole GPU of {asked.shown_memory}"
     return asked.words

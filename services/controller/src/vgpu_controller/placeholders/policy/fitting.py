@@ -9,7 +9,7 @@ from functools import lru_cache
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
-from vgpu_kube.quantity import shown_gib
+from vgpu_kube.quantity import format_size
 from vgpu_kube.requests import exhaustion
 from vgpu_kube.requests.asked import Kind
 from vgpu_kube.scheduling.allocator import Undecided, allocate_uses
@@ -116,7 +116,7 @@ def _explain_request(request: Request, devices: Devices) -> str | None:
         return f"{asked.who} needs {asked.count} GPUs, but such a node has {len(usable)} that can serve it"
     if selected:
         wanted = ", ".join(
-            f"{name}: {shown_gib(int(amount)) if name == 'memory' else amount}" for name, amount in request.capacity.items()
+            f"{name}: {asked.shown_memory if name == 'memory' else amount}" for name, amount in request.capacity.items()
         )
         return f"{asked.who} needs {wanted}, but a GPU there has {_describe_size(selected)}"
     if asked.kind in _KIND_WORDS and all(device.known.attribute("type") != asked.kind for device in devices):
@@ -131,9 +131,9 @@ def _count_gpus(devices: Devices) -> str:
 
 
 def _describe_size(devices: Sequence[PoolDevice]) -> str:
-    """Returns the largest capacities of the devices, such as "79.6 GiB and 100 cores"."""
+    """Returns the largest capacities of the devices, such as "81079Mi and 100 cores"."""
     memory, cores = (
         max((int(device.capacities[name].total) for device in devices if name in device.capacities), default=0)
         for name in ("memory", "cores")
     )
-    return f"{shown_gib(memory)} and {cores} cores" if cores else shown_gib(memory)
+    return f"{format_size(memory)} and {cores} cores" if cores else format_size(memory)

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from itertools import chain
 
 from vgpu_kube.budgets import Amount, GpuBudget
+from vgpu_kube.quantity import format_size
 from vgpu_kube.requests.denials import OverBudget, with_cause
 from vgpu_kube.share_size import MIN_MEMORY_BYTES
-from vgpu_state.units import GIB
 
 _MOST_NAMED = 3
 _OF_EXTENSION = (
@@ -25,6 +25,7 @@ def explain_over_budget(
 
     `asked` is the total of one pod's claims, and `claims` their number. `subject` names a claim that alone exceeds the budget.
     """
+    budget = budget.with_rounding(sum(taken.values(), asked))
     several = f"the {claims} claims of this pod"
     phrases = (
         (f"{subject} alone requests", "this one requests") if claims == 1 else (f"{several} alone request", f"{several} request")
@@ -57,12 +58,7 @@ class _Resource:
     shown: Callable[[int], str]
 
 
-def _shown_gib(amount_bytes: int) -> str:
-    """Formats an amount, rounded down so that a message never overstates what is free."""
-    return f"{amount_bytes * 10 // GIB / 10:g} GiB"
-
-
-_MEMORY = _Resource(name="GPU memory", capacity="memory", least=MIN_MEMORY_BYTES, shown=_shown_gib)
+_MEMORY = _Resource(name="GPU memory", capacity="memory", least=MIN_MEMORY_BYTES, shown=format_size)
 _COMPUTE = _Resource(name="GPU compute", capacity="cores", least=1, shown="{} %".format)
 
 

@@ -21,6 +21,7 @@ from vgpu_kube.pods.short_form import (
     count_resource,
     has_gpu_as_count,
 )
+from vgpu_kube.quantity import round_up_to_mib, shown_quantity
 from vgpu_kube.requests.asked import Kind
 from vgpu_kube.requests.hardware import DeviceModel
 from vgpu_state import container_abi, driver
@@ -97,7 +98,7 @@ def read_share_request(container: JsonObject) -> GpuRequest | None:
     return GpuRequest(
         count=_count(limits, who),
         cores_percent=_whole_number(limits, CORES, who),
-        memory_bytes=-(-_memory_bytes(limits, who) // MIB) * MIB,
+        memory_bytes=round_up_to_mib(_memory_bytes(limits, who)),
         memory_percent=None,
         split_count=SETTINGS.split_count,
     )
@@ -115,6 +116,17 @@ def explain_zero(container: JsonObject) -> Iterator[str]:
     for zero, nonzero in ((COUNT, MEMORY), (MEMORY, COUNT), (MEMORY, CORES)):
         if limits.get(zero) == "0" and limits.get(nonzero, "0") != "0":
             yield f"container {container.text('name')} gets no GPU, because {zero} is 0"
+
+
+def explain_fractions(template: Document) -> Iterator[str]:
+    """Yields a warning for each size in a pod template that the API server will reject with only "must be an integer"."""
+    for container in pod_edits.containers_of(JsonObject(doc=template)):
+        stored = str(limits_of(container).doc.get(MEMORY))
+        if stored != shown_quantity(stored):
+            yield (
+                f"container {container.text('name')}: in a workload, {MEMORY} must be a whole number of bytes; write "
+                f"{shown_quantity(stored)}"
+            )
 
 
 def explain_whole_gpus(converted: Document) -> Iterator[str]:
@@ -149,14 +161,14 @@ def explain_change(pod: Document, before: Document) -> Iterator[str]:
                 can_resize = name in recorded.get(container, {}) and name in (MEMORY, CORES)
                 resize = f", or run `kubectl vgpu resize {pod['metadata']['name']}`" if can_resize else ""
                 yield (
-                    f"container {container}: {name} cannot change from {old} to {amount} in an existing pod; recreate the "
-                    f"pod{resize}"
+                    f"container {container}: {name} cannot change from {shown_quantity(old)} to {shown_quantity(amount)} in an "
+                    f"existing pod; recreate the pod{resize}"
                 )
 
 
 def explain_rejection(reason: str, container: str, written: Mapping[str, object]) -> str:
     """Why the API server has rejected the template of a container, with its limits, and without the API server's prefix."""
-    amounts = ", ".join(f"{name}: {written[name]}" for name in (MEMORY, CORES, COUNT, GPU) if name in written)
+    amounts = ", ".join(f"{name}: {shown_quantity(written[name])}" for name in (MEMORY, CORES, COUNT, GPU) if name in written)
     reason = re.sub(rf'.*webhook "[\w.-]+\.{re.escape(driver.NAME)}" denied the request: ', "", reason)
     return f"container {container} ({amounts}): {reason}"
 

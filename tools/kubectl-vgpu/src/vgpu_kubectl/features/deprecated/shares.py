@@ -7,7 +7,7 @@ from dataclasses import replace
 from difflib import get_close_matches
 
 from vgpu_kube.documents import Document
-from vgpu_kube.quantity import shown_gib
+from vgpu_kube.quantity import format_size
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_kube.requests.limits import (
     WHOLE_PERCENT,
@@ -142,7 +142,7 @@ def _explain_now(asked: RequestedDevices, gpus: Sequence[Gpu], who: str) -> list
     else:
         freest = max(usable, key=lambda gpu: (gpu.free_bytes, gpu.free_percent))
         sentences.append(
-            f"{who} needs {asked.words}; the least allocated GPU has {shown_gib(freest.free_bytes)} and "
+            f"{who} needs {asked.words}; the least allocated GPU has {format_size(freest.free_bytes)} and "
             f"{freest.free_percent} % left ({freest.node}, GPU {freest.number}){_cheapest_way(asked, usable)}"
         )
     if tainted := [f"{gpu.node}, GPU {gpu.number} ({', '.join(gpu.taints)})" for gpu in gpus if gpu.taints]:

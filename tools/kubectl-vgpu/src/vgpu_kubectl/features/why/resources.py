@@ -9,6 +9,7 @@ from vgpu_kube.documents import Document
 from vgpu_kube.pods import short_form
 from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
 from vgpu_kube.pods.resource_names import suggest_resource
+from vgpu_kube.quantity import shown_quantity
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.features.advice import unconverted
 from vgpu_kubectl.features.why.placement import Placement, free_amount
@@ -104,7 +105,7 @@ def explain_short_form(pod: Document) -> Iterator[str]:
     change = "in the pod template of its workload" if fields.controller(pod) else "and recreate the pod"
     for container, limits in short_form.written_limits(pod).items():
         names = (short_form.MEMORY, short_form.CORES, short_form.COUNT, short_form.GPU)
-        amounts = ", ".join(f"{name}: {limits[name]}" for name in names if name in limits)
+        amounts = ", ".join(f"{name}: {shown_quantity(limits[name])}" for name in names if name in limits)
         if short_form.CORES not in limits:
             amounts += f" ({short_form.CORES} defaults to {short_form.DEFAULT_CORES_PERCENT})"
         yield f"container {container} has {amounts}; to request less, change its limits {change}"

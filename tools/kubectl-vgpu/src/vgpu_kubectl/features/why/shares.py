@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from vgpu_kube.cel.matching import evaluate
-from vgpu_kube.quantity import shown_gib
+from vgpu_kube.quantity import format_size
 from vgpu_kube.requests.asked import CAPACITIES, Kind, RequestedDevices
 from vgpu_kube.requests.limits import WHOLE_PERCENT, RequestCeiling, explain_capacities, explain_too_large
 from vgpu_kube.requests.other_kind import OTHER_KIND, explain_other_kind, with_type
@@ -266,7 +266,7 @@ def _shortage(request: Request, matching: _ByNode, placement: Placement) -> str:
         )
     usages = {node: Usage(allocations_on(node)) for node in matching}
     (memory, cores), device = max(((_free(device, usages[node]), device) for node, device in usable), key=lambda pair: pair[0])
-    return f"; the least allocated GPU has {shown_gib(memory)} and {cores} % left ({shown_place(device)})"
+    return f"; the least allocated GPU has {format_size(memory)} and {cores} % left ({shown_place(device)})"
 
 
 def _free(device: PoolDevice, usage: Usage) -> tuple[int, int]:

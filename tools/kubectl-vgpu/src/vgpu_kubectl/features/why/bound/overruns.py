@@ -138,7 +138,7 @@ def summarize(history: OverrunHistory, now: datetime) -> list[str]:
 
 
 def describe_usage(overrun: Overrun) -> str:
-    return f"{format_gib(overrun.used_bytes)} of GPU memory, above its limit of {format_quantity(overrun.limit_bytes)}"
+    return f"{format_quantity(overrun.used_bytes)} of GPU memory, above its limit of {format_quantity(overrun.limit_bytes)}"
 
 
 def describe_excess(overrun: NeighborOverrun) -> str:

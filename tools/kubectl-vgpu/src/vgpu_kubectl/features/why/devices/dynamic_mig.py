@@ -10,7 +10,7 @@ from itertools import combinations
 from vgpu_kube.cel import matching, syntax
 from vgpu_kube.documents import Document
 from vgpu_kube.mig import ALL_MEDIA_SUFFIX, memory_slices
-from vgpu_kube.quantity import shown_gib
+from vgpu_kube.quantity import format_size
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_kube.scheduling.allocator import Usage
 from vgpu_kube.scheduling.claims import Request
@@ -67,8 +67,8 @@ def explain_size(asked: RequestedDevices, devices: Sequence[PoolDevice]) -> str 
     if (asked.memory_bytes or 0) <= size:
         return None
     return (
-        f"{asked.who} needs a MIG device with {shown_gib(asked.memory_bytes or 0)}, but the largest profile that it "
-        f"can get is {profile} with {shown_gib(size)}; profiles have less memory than their names say"
+        f"{asked.who} needs a MIG device with {asked.shown_memory}, but the largest profile that it "
+        f"can get is {profile} with {format_size(size)}; profiles have less memory than their names say"
     )
 
 
@@ -88,7 +88,7 @@ def explain_slices(asked: RequestedDevices, usable: Sequence[tuple[Node, PoolDev
     gpu = max(gpus, key=lambda gpu: len(gpu.free) - min(len(_slices(device)) for device in wanted[gpu.place]))
     profile = next(iter(_sizes(wanted[gpu.place])))
     ranges = sorted({_slices(device) for device in wanted[gpu.place] if _profile(device) == profile}, key=lambda span: span.start)
-    size = f" with {shown_gib(asked.memory_bytes)}" if asked.memory_bytes else ""
+    size = f" with {asked.shown_memory}" if asked.memory_bytes else ""
     who, count = f"{asked.who} needs a MIG device{size} ({profile})", len(ranges[0])
     if not gpu.free:
         return f"{who}, but no GPU that could serve it has a free memory slice"
@@ -185,7 +185,7 @@ def _sizes(devices: Iterable[PoolDevice]) -> dict[str, int]:
 
 
 def _shown_sizes(sizes: Mapping[str, int]) -> str:
-    return ", ".join(f"{profile} ({shown_gib(size)})" for profile, size in sizes.items())
+    return ", ".join(f"{profile} ({format_size(size)})" for profile, size in sizes.items())
 
 
 def _shown(instance: PoolDevice, holders: frozenset[str]) -> str:

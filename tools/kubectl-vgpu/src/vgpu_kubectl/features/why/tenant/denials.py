@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from vgpu_kube.pods import short_form
-from vgpu_state.units import GIB
+from vgpu_kube.quantity import parse_exactly
 
-_AMOUNT = r"[0-9]{1,9}(?:\.[0-9])? (?:GiB|%)"
+_AMOUNT = r"[0-9]{1,12}(?:[MG]i|(?:\.[0-9])? GiB| %)"
 # Source: vgpu_webhook.budgets.policy.sentences
 _FIGURES = re.compile(
     rf"is limited to (?P<limit>{_AMOUNT}) of GPU (?P<resource>memory|compute)"
@@ -22,7 +22,7 @@ _CLAIM = re.compile(rf"([a-z0-9.-]+) ({_AMOUNT})")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BudgetFigures:
-    """The figures in a budget's denial, in bytes or percent. The webhook rounds memory down to 0.1 GiB.
+    """The figures in a budget's denial, in bytes or percent. A webhook before 0.8.0 rounds memory down to 0.1 GiB.
 
     `resource` is a name of the short form. `claims` has the amounts of the largest claims, by name.
     """
@@ -47,5 +47,4 @@ def parse_figures(message: str) -> Iterator[BudgetFigures]:
 
 
 def _parse_amount(text: str | None) -> int:
-    number, _, unit = (text or "0").partition(" ")
-    return int(float(number) * (GIB if unit == "GiB" else 1))
+    return int(parse_exactly((text or "0").replace(" GiB", "Gi").removesuffix(" %"), field="the denial"))

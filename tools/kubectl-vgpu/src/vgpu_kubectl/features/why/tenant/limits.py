@@ -8,10 +8,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from vgpu_kube import fields
-from vgpu_kube.budgets import GpuBudget, owning_pod
+from vgpu_kube.budgets import Amount, GpuBudget, owning_pod
 from vgpu_kube.documents import Document
 from vgpu_kube.fields import claim_names
 from vgpu_kube.pods import short_form
+from vgpu_kube.quantity import round_up_to_mib
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kube.share_size import MIN_MEMORY_BYTES
 from vgpu_kubectl.features.advice.budgets import ChargeCalculator, charged_claims
@@ -37,7 +38,7 @@ class Excess:
     """A limit that a pod would exceed.
 
     `resource` is a name in a pod's limits, or a quota's key. `holders` are pods or claims. `reported_free` is set if the figures
-    come from the webhook's denial. Those are rounded, so their difference can exceed what is free.
+    come from the webhook's denial. Before 0.8.0 those are rounded, so their difference can exceed what is free.
     """
 
     resource: str
@@ -80,7 +81,7 @@ def exceeded_budget(
     wanted, taken = calculator.exact(claims), calculator.exact(others)
     if wanted is None or taken is None:
         return None
-    excesses = []
+    budget, excesses = budget.with_rounding(sum((*wanted, *taken), Amount())), []
     for resource, field in ((short_form.MEMORY, "memory_bytes"), (short_form.CORES, "cores_percent")):
         holders = Counter[str]()
         for claim, amount in zip(others, taken, strict=True):
@@ -174,10 +175,11 @@ def _amounts(excess: Excess) -> str:
     def shown(amount: int) -> str:
         if excess.resource != short_form.MEMORY:
             return f"{amount} %" if excess.resource == short_form.CORES else str(amount)
-        return format_quantity(amount) if excess.reported_free is None else f"{round(amount / GIB, 1):g}Gi"
+        return format_quantity(amount)
 
     names = {short_form.MEMORY: "GPU memory", short_form.CORES: "the compute of a GPU"}
-    wanted = f"it requests {shown(excess.requested)} of {names.get(excess.resource, excess.resource)}"
+    requested = round_up_to_mib(excess.requested) if excess.resource == short_form.MEMORY else excess.requested
+    wanted = f"it requests {shown(requested)} of {names.get(excess.resource, excess.resource)}"
     if excess.requested > excess.limit:
         return f"{wanted}, and the limit is {shown(excess.limit)}"
     largest = sorted(excess.holders.items(), key=lambda pair: (-pair[1], pair[0]))
