@@ -29,6 +29,7 @@ from vgpu_webhook.pods.validator import PodValidator
 
 MEMORY, CORES, COUNT, MARK = (f"manager.nvidia.com/{name}" for name in ("memory", "cores", "count", "short-form"))
 POLICY = "nvidia.com/vgpu-compute-policy"
+USE_GPU = "manager.nvidia.com/use-gpu"
 GIVEN = ConversionContext(day=date(2026, 3, 10), gpu_memories={80 << 30}, unit_mib=1, settings=SETTINGS)
 LEGACY = ConversionContext(day=date(2026, 3, 10), gpu_memories={80 << 30}, unit_mib=1)
 
@@ -371,3 +372,50 @@ async def test_quota_reads_no_pod_without_a_share(bench: Bench) -> None:
     listed = await QuotaUsage(bench.api, bench.view, SETTINGS, unit_mib=1).pods("lab", [], 0)
 
     assert [counted.name for counted in listed] == ["share"]
+
+
+def test_choice_becomes_the_selector_of_each_share_also_after_a_restore() -> None:
+    document = pod(box(memory="1Gi"), box("second", memory="2Gi"), annotations={USE_GPU: "L4"})
+    templates, stored = changes(document).templates, converted(document)
+    stored["metadata"]["namespace"] = "lab"
+
+    selector = {"cel": {"expression": r"device.attributes['manager.nvidia.com'].productName.matches(r'(?i)\b(l\W*4)\b')"}}
+    requests = [template["spec"]["spec"]["devices"]["requests"][0]["exactly"] for template in templates]
+    assert ([request["selectors"] for request in requests], changes(document).remarks) == ([[selector]] * 2, ())
+    assert plan_template(stored, templates[0]["metadata"]["name"], GIVEN) == templates[0]
+
+
+@pytest.mark.parametrize("name", ["use-gputype", "use-gpuuuid", "nouse-gputype", "include-gpu-uuid", "use-gpu"])
+def test_other_annotation_chooses_nothing_and_gets_a_warning_with_ours(name: str) -> None:
+    result = changes(pod(box(memory="1Gi"), annotations={f"nvidia.com/{name}": "L4"}))
+
+    assert result.remarks == (Mentions(f"nvidia.com/{name} does not apply", USE_GPU),)
+    assert result.templates == changes(pod(box(memory="1Gi"))).templates
+
+
+@pytest.mark.parametrize(
+    ("name", "count", "choosing", "harmless"),
+    [
+        ("NVIDIA_VISIBLE_DEVICES", 1, ["0", "GPU-2070c4d1", "0,1"], ["all", "void", "none", "", None]),
+        ("CUDA_VISIBLE_DEVICES", 1, ["1", "GPU-2070c4d1", "0,1"], ["0", "-1", "", None]),
+        ("CUDA_VISIBLE_DEVICES", 2, ["2,3"], ["1", "1, 0"]),
+    ],
+)
+def test_variable_stays_and_gets_a_warning_if_it_tries_to_choose(name, count, choosing, harmless) -> None:
+    for value in (*choosing, *harmless):
+        env = [{"name": name, "value": value}]
+        document = pod(box(memory="1Gi", count=count) | {"env": env}, box("proxy") | {"env": env})
+
+        assert changes(document).remarks == ((Mentions(f"container main: {name}", USE_GPU),) if value in choosing else ())
+        assert converted(document)["spec"]["containers"][0]["env"] == env
+
+
+async def test_admitted_choice_gets_a_warning_until_its_gpu_is_published(bench: Bench, mutator: ShortFormConverter) -> None:
+    document = named("train", box(memory="8Gi"))
+    document["metadata"]["annotations"] = {USE_GPU: "GPU-00000001-1111-2222-3333-444444444444"}
+
+    await bench.put("resourceslices", slice_of("node-a", gpu(0)))
+    assert (await mutator.judge(creation("pods", document))).warnings == (Mentions("no GPU matches", "H100", "nvidia-smi -L"),)
+
+    await bench.put("resourceslices", slice_of("node-a", gpu(0), gpu(1)))
+    assert (await mutator.judge(creation("pods", document))).warnings == ()

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
 from vgpu_daemon import run
 from vgpu_kube import fields
+from vgpu_kube.cel.gpu_choice import USE_GPU
 from vgpu_kube.connection import KubeApi
+from vgpu_kube.documents import JsonObject
 from vgpu_kube.errors import ApiRejected, ApiUnavailable
 from vgpu_kube.pods.short_form import generated_templates
 from vgpu_kube.requests.asked import Kind
@@ -211,4 +213,13 @@ class ShortFormConverter(LegacyConverter):
                 raise MalformedInput(short_form.explain_rejection(reason, *owner)) from exc
 
     def _of_cluster(self, review: Review) -> list[str]:
-        return list(short_form.explain_missing_shares(self._hardware.devices))
+        return [*short_form.explain_missing_shares(self._hardware.devices), *self._of_choice(review.object)]
+
+    def _of_choice(self, pod: Document) -> Iterator[str]:
+        return short_form.explain_choice(JsonObject(doc=pod).inner("metadata"), self._hardware)
+
+    def _explain_no_match(self, pod: Document, rejection: str) -> str:
+        with suppress(MalformedInput):  # the choice is invalid, as the rejection says
+            if "its selector" in rejection and fields.annotations(pod).get(USE_GPU):
+                return next(self._of_choice(pod), rejection.replace("its selectors", f"the pod's annotation {USE_GPU}"))
+        return ""

@@ -8,6 +8,7 @@ from difflib import SequenceMatcher
 from enum import Enum, auto
 
 from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL
+from vgpu_kube.cel.gpu_choice import USE_GPU
 from vgpu_kube.compute_policy import CORES_OMITTED, POLICY_ANNOTATION
 from vgpu_kube.pods import short_form
 from vgpu_kube.pods.legacy_names import HAMI, VGPU_MANAGER
@@ -28,6 +29,7 @@ _POLICIES = {
     TOPOLOGY_POLICY: "an annotation of the ResourceClaim, or under spec.metadata of its template",
     NODE_POLICY: "an annotation of the pod, or of a workload's pod template",
     GPU_POLICY: "an annotation of the pod, or of a workload's pod template",
+    USE_GPU: f"an annotation of a pod, or of a workload's pod template, that has {short_form.MEMORY}",
 }
 _PLACES = {
     **_POLICIES,
@@ -42,12 +44,13 @@ _NEARLY_EQUAL = 0.9
 
 
 class MetadataOwner(Enum):
-    """The kind of object that has the metadata. A converted pod (`LEGACY_POD`) passes its compute policy on to its claims."""
+    """The kind of object that has the metadata. A converted pod passes its compute policy on to its claims."""
 
     CLAIM = auto()
     POD = auto()
     LEGACY_POD = auto()
     OTHER = auto()
+    SHORT_FORM_POD = auto()
 
 
 def explain_keys(metadata: Document, holder: MetadataOwner) -> Iterator[str]:
@@ -66,9 +69,11 @@ def explain_keys(metadata: Document, holder: MetadataOwner) -> Iterator[str]:
 
 def _is_read(key: str, kind: str, holder: MetadataOwner) -> bool:
     if key == COMPUTE_POLICY:
-        return kind == "annotation" and holder in (MetadataOwner.CLAIM, MetadataOwner.LEGACY_POD)
+        return kind == "annotation" and holder in (MetadataOwner.CLAIM, MetadataOwner.LEGACY_POD, MetadataOwner.SHORT_FORM_POD)
     if key == NODE_POLICY:
-        return holder in (MetadataOwner.POD, MetadataOwner.LEGACY_POD)
+        return holder in (MetadataOwner.POD, MetadataOwner.LEGACY_POD, MetadataOwner.SHORT_FORM_POD)
+    if key == USE_GPU:
+        return kind == "annotation" and holder is MetadataOwner.SHORT_FORM_POD
     if key == GPU_POLICY:
         return holder is not MetadataOwner.OTHER
     return key == TOPOLOGY_POLICY and holder is MetadataOwner.CLAIM

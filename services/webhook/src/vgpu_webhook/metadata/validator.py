@@ -7,6 +7,7 @@ from contextlib import suppress
 from itertools import chain, islice
 
 from vgpu_kube import fields
+from vgpu_kube.cel.gpu_choice import USE_GPU
 from vgpu_kube.compute_policy import POLICY_ANNOTATION, read_policy
 from vgpu_kube.documents import MAX_FINDINGS, JsonObject
 from vgpu_kube.pods import short_form
@@ -88,11 +89,12 @@ class MetadataValidator:
         metadata = _keys(pod)
         limits = (name for container in fields.containers(pod) for name in fields.mapping(container, "resources", "limits"))
         resources = self._legacy_resources.intersection(limits)
-        is_short_form = short_form.MARK in metadata["labels"] or bool(resources & short_form.NAMES.all)
-        is_converted = is_short_form or MARK in metadata["labels"] or bool(resources)
-        yield from explain_keys(metadata, MetadataOwner.LEGACY_POD if is_converted else MetadataOwner.POD)
-        if is_short_form:
+        if short_form.MARK in metadata["labels"] or resources & short_form.NAMES.all:
+            yield from explain_keys(metadata, MetadataOwner.SHORT_FORM_POD)
             yield from read_policy(JsonObject(doc=metadata))[1]
+        else:
+            is_converted = MARK in metadata["labels"] or bool(resources)
+            yield from explain_keys(metadata, MetadataOwner.LEGACY_POD if is_converted else MetadataOwner.POD)
         # Without the legacy annotations, for which components/old-names has its own warnings.
         ours = {
             kind: {key: value for key, value in keys.items() if "scheduler-policy" not in key} for kind, keys in metadata.items()
@@ -131,6 +133,9 @@ def _keys(document: Document, *, beside: Document | None = None) -> Document:
 
 
 def _of_late_change(review: Review) -> Iterator[str]:
+    is_pod_update = (review.resource, review.operation) == ("pods", "UPDATE")
+    if is_pod_update and fields.annotations(review.object).get(USE_GPU) != fields.annotations(review.old_object).get(USE_GPU):
+        yield f"annotation {USE_GPU} is read only when a pod is created; recreate the pod from its manifest"
     if review.resource != "resourceclaims" or not fields.allocation(review.old_object):
         return
     old, new = (read_policy(JsonObject(doc=claim).inner("metadata"))[0] for claim in (review.old_object, review.object))

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any
 
+from vgpu_kube.cel.gpu_choice import GpuChoice, read_selector
 from vgpu_kube.cel.syntax import Expr, paths_read
 from vgpu_kube.quantity import parse_exactly
 from vgpu_state import driver
@@ -150,7 +151,8 @@ def _with_empty_domains(selector: str, device: CelDevice) -> Result:
 
 def _evaluate(selector: str, device: CelDevice) -> Result:
     if (own := _own_selector(selector)) is None:
-        return _run(selector, device)
+        choice = read_selector(selector)
+        return _is_chosen(choice, device) if choice else _run(selector, device)
     name, operator, wanted = own
     if name == "type" and device.fields["driver"] != driver.NAME:
         return False
@@ -158,6 +160,15 @@ def _evaluate(selector: str, device: CelDevice) -> Result:
     if operator == "has":
         return (value is not None) == wanted
     return MissingKey(name) if value is None else (value == wanted) == (operator == "==")
+
+
+def _is_chosen(choice: GpuChoice, device: CelDevice) -> Result:
+    uuid, model = (device.attribute(f"{driver.NAME}/{name}") for name in ("uuid", "productName"))
+    if uuid in choice.uuids or choice.matches_model(str(model or "")):
+        return True
+    if choice.uuids and uuid is None:
+        return MissingKey("uuid")
+    return MissingKey("productName") if choice.models and model is None else False
 
 
 @lru_cache(maxsize=_MAX_RESULTS)  # a result takes 20 µs, and some claims are created repeatedly

@@ -182,6 +182,7 @@ def _of_pod(
         yield from chain.from_iterable(short_form.explain_zero(container) for container, _ in asking)
         yield from short_form.explain_whole_gpus(converted) if users else ()
         yield from short_form.explain_annotations(pod.inner("metadata"), users)
+        yield from short_form.explain_variables(pod, users)
         yield from differences.explain_node_name(written, converted)
     else:
         yield from _of_containers(asking, users, settings)

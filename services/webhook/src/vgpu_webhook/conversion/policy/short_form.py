@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from difflib import get_close_matches
 
 from vgpu_kube import share_size
+from vgpu_kube.cel.gpu_choice import USE_GPU, explain_unmatched, parse_choice
 from vgpu_kube.compute_policy import POLICY_ANNOTATION, read_policy
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods.legacy_names import HAMI, LEGACY_RESOURCES, VGPU_MANAGER
@@ -23,7 +24,7 @@ from vgpu_kube.pods.short_form import (
 )
 from vgpu_kube.quantity import round_up_to_mib, shown_quantity
 from vgpu_kube.requests.asked import Kind
-from vgpu_kube.requests.hardware import DeviceModel
+from vgpu_kube.requests.hardware import DeviceModel, Hardware
 from vgpu_state import container_abi, driver
 from vgpu_state.claims import ComputePolicy, ContainerKind
 from vgpu_state.errors import MalformedInput
@@ -32,7 +33,7 @@ from vgpu_webhook.admission import Document
 from vgpu_webhook.conversion.policy import pod_edits
 from vgpu_webhook.conversion.policy.asks import WHOLE_PERCENT, GpuRequest, limits_of
 from vgpu_webhook.conversion.policy.init_claims import GpuContainer
-from vgpu_webhook.conversion.policy.placement import PLACEMENT_ANNOTATIONS, Placement
+from vgpu_webhook.conversion.policy.placement import CHOOSING_ANNOTATIONS, PLACEMENT_ANNOTATIONS, Placement
 from vgpu_webhook.conversion.policy.settings import MOST_MEMORY_MIB, Settings
 
 SETTINGS = Settings(mark=MARK, split_count=WHOLE_PERCENT // DEFAULT_CORES_PERCENT)
@@ -48,6 +49,7 @@ _REPLACEMENTS = {
     VGPU_MANAGER.count: COUNT,
 }
 _SYNONYMS = {"mem": MEMORY, "core": CORES, "compute": CORES, "gpu": COUNT, "num": COUNT}  # the first match counts
+_HOW_TO_CHOOSE = f"name the model or UUID to use in the pod's annotation {USE_GPU}"
 
 
 def check_pod(pod: JsonObject, served: Collection[str]) -> None:
@@ -105,9 +107,14 @@ def read_share_request(container: JsonObject) -> GpuRequest | None:
 
 
 def read_placement(metadata: JsonObject) -> Placement:
-    """Returns a placement with only the pod's compute policy. `vgpu_webhook.metadata` warns about an invalid one."""
+    """Returns the pod's choice of GPUs and its compute policy. `vgpu_webhook.metadata` warns about an invalid policy.
+
+    Raises:
+        MalformedInput: the choice is invalid.
+    """
     policy, _ = read_policy(metadata)
-    return Placement(policy=policy)
+    choice = parse_choice(_written_choice(metadata))
+    return Placement(selectors=(choice.selector,) if choice else (), policy=policy)
 
 
 def explain_zero(container: JsonObject) -> Iterator[str]:
@@ -144,12 +151,40 @@ def explain_annotations(metadata: JsonObject, users: Sequence[GpuContainer]) -> 
     if not users:
         return
     for key, value in metadata.inner("annotations").doc.items():
-        if key in PLACEMENT_ANNOTATIONS:
+        if key in (*CHOOSING_ANNOTATIONS, "nvidia.com/use-gpu"):
+            yield f"annotation {key} does not apply to {MEMORY}; {_HOW_TO_CHOOSE}"
+        elif key in PLACEMENT_ANNOTATIONS:
             yield f"annotation {key} does not apply to {MEMORY}; use a nodeSelector, or a claim: docs/use/claims.md"
         elif key.endswith(POLICY_ANNOTATION) and value == ComputePolicy.FIXED:
             for user in users:
                 if user.ask.cores_percent is None:
                     yield f"container {user.name} has no compute limit despite annotation {key}; set {CORES}"
+
+
+def explain_variables(pod: JsonObject, users: Sequence[GpuContainer]) -> Iterator[str]:
+    """Yields a warning for each variable with which one of these containers tries to choose among the node's GPUs."""
+    containers = {container.text("name"): container for container in pod_edits.containers_of(pod)}
+    for user in users:
+        values = {variable.text("name"): variable.text_or_none("value") for variable in containers[user.name].entries("env")}
+        for name, harmless, effect in (
+            ("NVIDIA_VISIBLE_DEVICES", ("all", "none", "void"), "does not choose a share's GPU"),
+            (
+                "CUDA_VISIBLE_DEVICES",
+                ("-1", *map(str, range(user.ask.count))),
+                "can only hide a share's GPUs, which count from 0",
+            ),
+        ):
+            if {entry.strip() for entry in (values.get(name) or "").split(",")} - {"", *harmless}:
+                yield f"container {user.name}: {name} {effect}; remove it, and {_HOW_TO_CHOOSE}"
+
+
+def explain_choice(metadata: JsonObject, hardware: Hardware) -> Iterator[str]:
+    """Yields a message if nodes publish shares, but the pod's valid choice matches none."""
+    if choice := parse_choice(text := _written_choice(metadata)):
+        models = {str(device.attributes.get("productName")) for device in hardware.devices if device.kind is Kind.SHARE}
+        named = (device for uuid in choice.uuids for device in hardware.own.get("uuid", {}).get(uuid, ()))
+        if models and not any(map(choice.matches_model, models)) and not any(device.kind is Kind.SHARE for device in named):
+            yield explain_unmatched(text, models)
 
 
 def explain_change(pod: Document, before: Document) -> Iterator[str]:
@@ -186,6 +221,10 @@ def explain_missing_shares(devices: Collection[DeviceModel]) -> Iterator[str]:
             f"{MEMORY} requests a share, but the nodes publish only whole GPUs; use a claim of the device class gpu-manager, or "
             "change deviceKind: docs/operate/node-pools.md"
         )
+
+
+def _written_choice(metadata: JsonObject) -> str:
+    return metadata.inner("annotations").text_or_none(USE_GPU) or ""
 
 
 def _ours(owner: JsonObject, served: Collection[str]) -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vgpu_kube import fields
+from vgpu_kube.cel.gpu_choice import USE_GPU
 from vgpu_kube.documents import Document
 from vgpu_kube.pods import short_form
 from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
@@ -19,6 +20,7 @@ from vgpu_kubectl.features.why.tenant.view import NamespaceView
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.output.lists import listed
 from vgpu_state import driver
+from vgpu_state.ids import shown
 
 NVIDIA = "nvidia.com/"
 # Those that users write. HAMi's own scheduler and device plugin write others with the prefix hami.io/, which request nothing.
@@ -101,8 +103,10 @@ def explain_unconverted(placement: Placement, view: NamespaceView | None = None)
 
 
 def explain_short_form(pod: Document) -> Iterator[str]:
-    """Explains where the amounts of a converted pod come from, and where to change them."""
+    """Explains where the choice of GPUs and the amounts of a converted pod come from, and where to change them."""
     change = "in the pod template of its workload" if fields.controller(pod) else "and recreate the pod"
+    if (choice := fields.annotations(pod).get(USE_GPU)) and short_form.written_limits(pod):
+        yield f"it can use only GPUs that match its annotation {USE_GPU}: {shown(choice)}; to allow others, change that {change}"
     for container, limits in short_form.written_limits(pod).items():
         names = (short_form.MEMORY, short_form.CORES, short_form.COUNT, short_form.GPU)
         amounts = ", ".join(f"{name}: {shown_quantity(limits[name])}" for name in names if name in limits)

@@ -7,8 +7,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
+from vgpu_kube import fields
+from vgpu_kube.cel import gpu_choice
 from vgpu_kube.cel.matching import evaluate
 from vgpu_kube.quantity import format_size
 from vgpu_kube.requests.asked import CAPACITIES, Kind, RequestedDevices
@@ -28,6 +31,7 @@ from vgpu_kubectl.model.requests import DeviceClassIndex
 from vgpu_kubectl.model.usability import driver_fault_of
 from vgpu_kubectl.output.lists import listed as listed
 from vgpu_state import driver
+from vgpu_state.errors import MalformedInput
 from vgpu_state.objects.driver_faults import DriverFault
 
 _ByNode = dict[Node, list[PoolDevice]]
@@ -175,7 +179,7 @@ def _explain_devices(
     if not of_class:
         return [_explain_unpublished(asked, everywhere)]
     if not anywhere:
-        return explain_selectors(asked, of_class) or [f"{who}: no device of class {asked.device_class} matches its selectors"]
+        return _explain_unmatched(asked, of_class, placement)
     matching = {node: selected for node in placement.eligible if (selected := request.select(node.devices))}
     if not matching:
         closed = [f"{node.name}: {why}" for node, why in placement.excluded.items() if request.select(node.devices)]
@@ -187,6 +191,18 @@ def _explain_devices(
         who += f", whose selectors match {len(devices)} of the GPUs ({listed(models)}),"
     never = _explain_never(asked, matching, placement, ", of those that it can use" if len(devices) < alike else "")
     return never or [f"{who} needs {_wanted(asked)}{_shortage(request, matching, placement)}"]
+
+
+def _explain_unmatched(asked: RequestedDevices, of_class: Sequence[PoolDevice], placement: Placement) -> list[str]:
+    """Explains selectors that match no device. The author of the short form knows them only as an annotation."""
+    if asked.container is None or not (choices := list(filter(None, map(gpu_choice.read_selector, asked.selectors)))):
+        general = f"{asked.who}: no device of class {asked.device_class} matches its selectors"
+        return explain_selectors(asked, of_class) or [general]
+    written = fields.annotations(placement.document).get(gpu_choice.USE_GPU, "")
+    with suppress(MalformedInput):
+        if gpu_choice.parse_choice(written) in choices:
+            return [gpu_choice.explain_unmatched(written, (str(device.known.attribute("productName")) for device in of_class))]
+    return [f"no GPU matches the annotation {gpu_choice.USE_GPU} that it was created with; recreate it to apply the change"]
 
 
 def _matches_other_kind(asked: RequestedDevices, devices: Sequence[PoolDevice], classes: DeviceClassIndex) -> bool:
