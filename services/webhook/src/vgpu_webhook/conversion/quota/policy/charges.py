@@ -17,13 +17,13 @@ from dataclasses import dataclass
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods import short_form
 from vgpu_kube.pods.legacy_names import ResourceNames
+from vgpu_kube.pods.quota_scopes import is_in_scope
 from vgpu_state.claims import ContainerKind
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
 from vgpu_webhook.conversion.policy import asks, pod_edits
 from vgpu_webhook.conversion.policy.settings import Settings
 from vgpu_webhook.conversion.policy.short_form import read_share_request
-from vgpu_webhook.conversion.quota.policy.scopes import is_in_scope
 
 Charges = Counter[tuple[str, str]]
 """Amounts by the name of a quota and a key of its `spec.hard`."""
