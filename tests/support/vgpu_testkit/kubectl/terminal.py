@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
+import termios
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -73,6 +77,15 @@ EVENT = {
 
 # As the console scripts do, which a virtual environment has only after it was recreated.
 _PROGRAM = "import sys; del sys.argv[0]; from vgpu_kubectl.app import main; main()"
+# The first argument is a pseudo-terminal. The user presses Ctrl-C when `--watch` rests.
+_ON_SCREEN = """
+import os, signal, sys, types
+from vgpu_kubectl.output.terminal import watch
+watch.time = types.SimpleNamespace(monotonic=watch.time.monotonic, sleep=lambda _: signal.default_int_handler(0, None))
+screen = os.open(sys.argv.pop(1), os.O_RDWR | os.O_NOCTTY)
+os.dup2(screen, 0), os.dup2(screen, 1)
+sys.stdout = open(screen, "w", encoding="utf-8")
+"""
 _PRELOAD = (
     "vgpu_kubectl.app",
     *(f"vgpu_kubectl.commands.{name}" for name in ("bundle", "describe", "dispatch", "top", "who", "why")),
@@ -112,6 +125,17 @@ class Terminal:
         """Runs `kubectl vgpu` with these arguments, or under another of its names. `more` goes to the stand-in for kubectl."""
         return forked.run(_PROGRAM, program, *arguments, preload=_PRELOAD, environment=self._prepare(more))
 
+    def show(self, *arguments: str, columns: int, rows: int = 50) -> list[str]:
+        """Runs `kubectl vgpu` in a pseudo-terminal. Returns the lines that it writes there, without escape sequences."""
+        ours, theirs = os.openpty()
+        termios.tcsetwinsize(theirs, (rows, columns))
+        environment = self._prepare({}) | {"TERM": "xterm", "COLUMNS": "", "LINES": ""}
+        words = os.ttyname(theirs), "kubectl-vgpu", *arguments
+        with ThreadPoolExecutor(1) as reader, open(theirs, "rb"):
+            written = reader.submit(_read_until_closed, ours)
+            done = forked.run(_ON_SCREEN + _PROGRAM, *words, preload=_PRELOAD, environment=environment)
+        return (re.sub(r"\x1b\[[\d;?]*[a-zA-Z]", "", written.result()) + done.stderr).splitlines()
+
     def start(
         self, *arguments: str, program: str = "kubectl-vgpu", stderr: int = subprocess.PIPE, **more: Any
     ) -> subprocess.Popen[str]:
@@ -124,3 +148,11 @@ class Terminal:
         known = {"objects": self.objects, "answers": self.answers, "hidden": self.hidden, **more}
         (self._folder / stand_in.DOCUMENTS).write_text(json.dumps(known))
         return {**os.environ, "PATH": f"{self._folder}:{os.environ['PATH']}"}
+
+
+def _read_until_closed(descriptor: int) -> str:
+    text = b""
+    with open(descriptor, "rb", buffering=0) as file, suppress(OSError):  # a closed terminal ends with EIO
+        while more := file.read(4096):
+            text += more
+    return text.decode()

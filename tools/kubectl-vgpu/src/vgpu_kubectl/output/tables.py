@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
+from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions
 from rich.console import Group as Stacked
 from rich.segment import Segment
-from rich.table import Table
+from rich.style import Style
+from rich.table import Column, Table
 
 from vgpu_kubectl.model.amounts import UNKNOWN, format_gib, format_percent, format_replicas
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT, DevicePluginNode, Gpu, GpuHolder
@@ -18,14 +20,11 @@ from vgpu_kubectl.model.source import BudgetUse
 from vgpu_kubectl.model.summary import GpuGroup, is_compute_oversubscribed, is_memory_oversubscribed
 from vgpu_kubectl.output import overruns
 
-_BAR = 6  # so that a table fits into 80 columns
+_BAR = 6
 _USED, _ALLOCATED, _FREE, _UNAVAILABLE = "█", "▒", "·", "×"
 _AMOUNTS = ("MEMORY", "USED", "ALLOC", "TOTAL", "COMPUTE", "USED", "ALLOC")
 _NUMBERS = ("USED", "PEAK", "ALLOC", "TOTAL", "BUDGET", "GPUS", "LARGEST FREE SHARE")
-_MAY_WRAP = ("PODS", "POD", "CLAIM", "SOURCE", "FINDING", "NODES", "MIG INSTANCES", "STILL FITS")
 _MAX_PODS = 4
-_ROOM_FOR_MODELS = 110
-_MAX_ROWS = 200
 _NO_LIMIT = "-"
 _OVERSUBSCRIBED = "*"
 
@@ -35,7 +34,7 @@ NODE_LEGEND = LEGEND.replace("free", "unallocated")  # a node cannot tell whethe
 
 @dataclass(frozen=True, slots=True)
 class GpuTable:
-    """A table of GPUs with their usage, allocation and pods. In a narrow terminal, it omits the models.
+    """A table of GPUs with their usage, allocation and pods.
 
     In this and the other tables, `namespace` limits the pods that are named. The totals include all pods.
     """
@@ -43,16 +42,11 @@ class GpuTable:
     gpus: Sequence[Gpu]
     namespace: str = ""
 
-    def __rich_console__(self, _: Console, options: ConsoleOptions) -> Iterator[Table | Segment]:
-        with_models = options.max_width >= _ROOM_FOR_MODELS
-        headers = ["NODE", "GPU", *(["MODEL"] if with_models else []), *_AMOUNTS, "PODS"]
-        rows = [_gpu_row(gpu, self.namespace, with_models=with_models) for gpu in self.gpus]
-        if len(rows) > _MAX_ROWS:
-            yield Segment(_aligned(headers, rows))
-            return
-        table = new_table(*headers)
-        for row in rows:
-            table.add_row(*row)
+    def __rich_console__(self, _: Console, options: ConsoleOptions) -> Iterator[Table]:
+        table = new_table("NODE", "GPU", "MODEL", *_AMOUNTS, "PODS")
+        for gpu in self.gpus:
+            model = gpu.model.removeprefix("NVIDIA ") or UNKNOWN
+            table.add_row(gpu.node, str(gpu.number), model, *_amounts(gpu), _pods_of(gpu, self.namespace))
         yield table
 
 
@@ -126,7 +120,6 @@ def holder_table(gpus: Sequence[Gpu], namespace: str = "") -> Table:
     table.caption = "\n".join(
         _footnotes(gpu for gpu in gpus if any(namespace in ("", holder.namespace) for holder in gpu.holders))
     )
-    table.caption_justify, table.caption_style = "left", "none"
     for gpu in gpus:
         memory_mark, compute_mark = _marks([gpu])
         for holder in _by_use(holder for holder in gpu.holders if namespace in ("", holder.namespace)):
@@ -148,12 +141,27 @@ def holder_table(gpus: Sequence[Gpu], namespace: str = "") -> Table:
 
 def new_table(*headers: str) -> Table:
     """Returns an empty table in the style of kubectl."""
-    table = Table(box=None, padding=(0, 2, 0, 0), pad_edge=False)
-    for header in headers:
-        table.add_column(header, overflow="fold", no_wrap=header not in _MAY_WRAP)
-        if header in _NUMBERS:
-            table.columns[-1].justify = "right"
-    return table
+    return _PlainTable(*(Column(header, justify="right" if header in _NUMBERS else "left") for header in headers))
+
+
+class _PlainTable(Table):
+    """A table of text with one line per row, which only the terminal wraps.
+
+    rich would fit it to the terminal by dropping columns and cutting numbers, and take a millisecond for each row.
+    """
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> Iterator[Segment]:
+        header, *rows = ("  ".join(cells).rstrip() for cells in zip(*map(_aligned, self.columns), strict=True))
+        yield Segment(f"{header}\n", Style(bold=True))
+        for line in (*rows, *str(self.caption or "").splitlines()):
+            yield Segment(f"{line}\n")
+
+
+def _aligned(column: Column) -> list[str]:
+    """Returns the column's header and cells, padded to the same width."""
+    cells = [str(cell) for cell in (column.header, *column.cells)]
+    width, pad = max(map(cell_len, cells)), str.rjust if column.justify == "right" else str.ljust
+    return [pad(cell, len(cell) + width - cell_len(cell)) for cell in cells]
 
 
 def _without_amount(holder: GpuHolder) -> str:
@@ -170,19 +178,6 @@ def _claim_of(holder: GpuHolder) -> str:
     if holder.extensions:
         return f"{holder.claim} ({'attached' if holder.claim in holder.extensions else 'resized'})"
     return f"{holder.claim} (admin)" if holder.has_admin_access else holder.claim
-
-
-def _gpu_row(gpu: Gpu, namespace: str, *, with_models: bool) -> list[str]:
-    model = [gpu.model.removeprefix("NVIDIA ") or UNKNOWN] if with_models else []
-    return [gpu.node, str(gpu.number), *model, *_amounts(gpu), _pods_of(gpu, namespace)]
-
-
-def _aligned(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """Formats a long table as text. rich takes a millisecond for each row, because it fits each cell into the terminal."""
-    widths = [max(map(len, column)) for column in zip(headers, *rows, strict=True)]
-    forms = [f"{{:{'>' if header in _NUMBERS else '<'}{width}}}" for header, width in zip(headers, widths, strict=True)]
-    line = "  ".join(forms)
-    return "".join(f"{line.format(*row).rstrip()}\n" for row in [headers, *rows])
 
 
 def _amounts(of: Gpu | GpuGroup) -> tuple[str, ...]:

@@ -33,7 +33,6 @@ def render_report(report: Report) -> Iterator[RenderableType]:
     yield f"GPU-hours and GiB-hours{where} from {_minute(report.since)} to {_minute(report.until)} UTC\n"
     if report.rows:
         table = tables.new_table(report.by.removeprefix(LABEL_PREFIX).upper(), *_HEADERS)
-        table.columns[0].no_wrap = False
         for column in table.columns[1:]:
             column.justify = "right"
         for row in (*report.rows, report.total):

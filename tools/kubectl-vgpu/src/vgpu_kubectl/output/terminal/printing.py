@@ -9,11 +9,14 @@ import re
 import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from itertools import accumulate
+from math import ceil
 
-from rich.console import Console, ConsoleOptions, RenderableType
-from rich.segment import Segment, Segments
+from rich.console import Console, ConsoleOptions, Group, RenderableType
+from rich.segment import Segment, SegmentLines, Segments
 
 from vgpu_kubectl.output.commands import wrap
+from vgpu_kubectl.output.links import with_urls
 
 _WIDE = 250
 _PROGRESS_COLUMNS = 50
@@ -27,7 +30,7 @@ def printable(text: str) -> str:
 
 def print_stderr(sentence: str) -> None:
     """Writes a line to stderr."""
-    sys.stderr.write(f"{printable(sentence)}\n")
+    sys.stderr.write(f"{printable(with_urls(sentence))}\n")
 
 
 def show_progress(text: str) -> None:
@@ -38,10 +41,24 @@ def show_progress(text: str) -> None:
 
 
 def print_all(console: Console, renderables: Iterable[RenderableType], *, soft_wrap: bool = False) -> None:
-    """Prints each item on its own lines, without trailing spaces. Only the terminal wraps a command that is wider than it."""
+    """Prints each item on its own lines, without trailing spaces. Only the terminal breaks a name, a command or a row."""
     soft_wrap = soft_wrap or not console.is_terminal
-    items = renderables if soft_wrap else (_keep_commands(item, console.width) for item in renderables)
+    items = renderables if soft_wrap else (_wrapped(item, console.width) for item in renderables)
     console.print(*map(_Trimmed, items), soft_wrap=soft_wrap, crop=False)
+
+
+def print_screen(console: Console, renderables: Iterable[RenderableType]) -> None:
+    """Replaces the terminal's content with as many whole lines as fit, and the number of the others."""
+    items = Group(*(_wrapped(item, console.width) for item in renderables))
+    lines = list(Segment.split_lines(console.render(items)))
+    ends = list(accumulate(ceil(Segment.get_line_length(line) / console.width) or 1 for line in lines))
+    free_rows = console.height - 1  # the cursor takes the last row
+    if ends and ends[-1] > free_rows:
+        fitting = sum(end < free_rows for end in ends)
+        lines[fitting:] = [[Segment(f"({len(lines) - fitting} more without --watch)")]]
+    with console:  # a single write does not flicker
+        console.clear()
+        console.print(SegmentLines(lines, new_lines=True), crop=False)
 
 
 class Printer(Console):
@@ -54,18 +71,18 @@ class Printer(Console):
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterator[Segment]:
         for segment in super().render(renderable, options):
-            yield segment if segment.control else segment._replace(text=printable(segment.text))
+            yield segment if segment.control else segment._replace(text=printable(with_urls(segment.text)))
 
 
-def _keep_commands(item: RenderableType, width: int) -> RenderableType:
-    if isinstance(item, str) and "`" in item:
-        return Segments([Segment(f"{line}\n") for line in wrap(item, width)])
+def _wrapped(item: RenderableType, width: int) -> RenderableType:
+    if isinstance(item, str):
+        return Segments([Segment(f"{line}\n") for line in wrap(with_urls(item), width)])
     return item
 
 
 @dataclass(frozen=True, slots=True)
 class _Trimmed:
-    """A renderable that removes the trailing spaces of another. rich pads each row of a table to the longest."""
+    """A renderable that removes the trailing spaces of another."""
 
     renderable: RenderableType
 

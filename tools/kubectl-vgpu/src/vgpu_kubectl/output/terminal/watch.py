@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from contextlib import nullcontext
 from typing import NoReturn
 
-from rich.console import Console, Group, RenderableType
-from rich.live import Live
+from rich.console import Console, RenderableType
 
-from vgpu_kubectl.output.commands import wrap
 from vgpu_kubectl.output.terminal.answer import CommandResult
-from vgpu_kubectl.output.terminal.printing import print_all
+from vgpu_kubectl.output.terminal.printing import print_all, print_screen
 from vgpu_kubectl.transport.errors import ApiFailed
 
 _REST_S = 2.0
@@ -25,8 +22,8 @@ def watch(ask: Callable[[], CommandResult], console: Console) -> NoReturn:
     If a refresh fails, the last result stays, below the error.
     """
     shown: list[RenderableType] = []
-    screen = Live(console=console, screen=True, auto_refresh=False) if console.is_terminal else nullcontext()
-    with screen as live:
+    show = print_screen if console.is_terminal else print_all
+    with console.screen():
         while True:
             began = time.monotonic()
             try:
@@ -34,9 +31,5 @@ def watch(ask: Callable[[], CommandResult], console: Console) -> NoReturn:
                 fault = []
             except ApiFailed as failure:
                 fault = [f"{failure}. The data below may be stale."]
-            if live is None:
-                print_all(console, [*fault, *shown])
-            else:
-                items = ("\n".join(wrap(item, console.width)) if isinstance(item, str) else item for item in [*fault, *shown])
-                live.update(Group(*items), refresh=True)
+            show(console, [*fault, *shown])
             time.sleep(max(_REST_S, _REST_FACTOR * (time.monotonic() - began)))
