@@ -1,4 +1,4 @@
-"""GPUs and claims are read from the text of a page, also where the quick way does not do."""
+"""GPUs and claims are read from the text of a page, whatever names and data others have chosen."""
 
 from __future__ import annotations
 
@@ -11,6 +11,10 @@ from vgpu_dra.rules import PublishRules
 from vgpu_dra.slices.policy import devices, pool
 from vgpu_dra.slices.policy.features import Features
 from vgpu_kubectl.model.documents import AllocatedDevice, PublishedGpu, claims_in, slices_in
+from vgpu_kubectl.transport.deprecated import split_items
+from vgpu_kubectl.transport.errors import ApiFailed
+from vgpu_kubectl.transport.pages import Page
+from vgpu_kubectl.transport.text import parse_items
 from vgpu_state.claims import DeviceKind
 from vgpu_testkit.dra.values import INVENTORY
 from vgpu_testkit.kubectl.documents import claim, share_device, slice_of
@@ -90,3 +94,50 @@ def test_gpus_of_a_pool_with_one_kind_are_schedulable(kind: DeviceKind, is_switc
     slices = published("node-a", *INVENTORY.gpus, rules=PublishRules(kind=kind, is_switching=is_switching))
 
     assert [gpu.taints for gpu in slices_in(page(*slices)).values()] == [()] * 8
+
+
+@pytest.mark.parametrize("key", ["status", "metadata", "spec", "items", "namespace", "name"])
+def test_labels_and_parameters_are_not_taken_for_the_fields_of_a_claim(key: str) -> None:
+    labelled, configured = (claim(name, device="vgpu-1", gib=1, cores=1) for name in ("labelled", "configured"))
+    labelled["metadata"]["labels"] = {key: "production"}
+    spec = {"devices": {"config": [{"opaque": {"driver": "example.com", "parameters": {key: {"a": [{}]}}}}]}}
+
+    found = claims_in(page(labelled, {"metadata": configured["metadata"], "spec": spec, "status": configured["status"]}))
+
+    assert [device[:2] for device in found["node-a", 1]] == [("default", "labelled"), ("default", "configured")]
+
+
+def test_labels_and_a_node_named_like_a_device_add_no_gpu() -> None:
+    ours, foreign = slice_of("gpu-1", share_device(0)), slice_of("node-b", share_device(0))
+    del ours["spec"]["devices"][0]["taints"], foreign["spec"]["devices"][0]["taints"]
+    ours["spec"]["pool"], foreign["spec"]["driver"] = {"name": "gpu-1"}, "gpu.nvidia.com"
+    ours["metadata"]["labels"] = foreign["metadata"]["labels"] = {"nodeName": "rack-7", "driver": "manager.nvidia.com"}
+
+    assert list(slices_in(page(ours, foreign))) == [("gpu-1", 0)]
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_unread_fields_are_omitted_only_at_their_own_paths(form: str) -> None:
+    attributes = {"model": {"string": "a"}, "images": {"int": 3}, "requestPolicy": {"string": "}"}}
+    device = {"attributes": attributes, "consumesCounters": [], "capacity": {"memory": {"value": "1", "requestPolicy": {}}}}
+    metadata = {"name": "a", "managedFields": [{"manager": "["}], "ownerReferences": []}
+    item = {"metadata": metadata, "spec": {"devices": [device], "sharedCounters": []}, "status": {"images": []}}
+
+    kept = {"attributes": attributes, "capacity": {"memory": {"value": "1"}}}
+    assert parse_items(page(item, **FORMS[form])) == [{"metadata": {"name": "a"}, "spec": {"devices": [kept]}, "status": {}}]
+
+
+@pytest.mark.parametrize("end", [b"", b",", b',{"metadata"', b",1]}", b"<html>"])
+def test_broken_page_is_an_error(end: bytes) -> None:
+    with pytest.raises(ApiFailed, match="not from a Kubernetes API server"):
+        parse_items(b'{"items":[{"metadata":{}}' + end)
+
+
+def test_next_page_of_custom_resources_is_found_after_the_items() -> None:
+    text = b'{"apiVersion":"karpenter.sh/v1","items":[{"spec":{"continue":"no"}}],"kind":"List","metadata":{"continue":"next"}}'
+
+    assert Page(text, is_compressed=False, most_bytes=1000).next_token == "next"
+
+
+def test_deprecated_split_returns_the_text_after_each_metadata_key() -> None:
+    assert split_items(page({"metadata": {"name": "a"}}, {"metadata": {}})) == ['{"name":"a"}},', "{}}]}"]

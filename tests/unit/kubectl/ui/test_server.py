@@ -118,3 +118,9 @@ def test_the_user_behind_a_connection_is_known() -> None:
 
     assert find_owner(lines, from_port=0xD431, to_port=0x1F90) == 1000
     assert find_owner(lines, from_port=0xD432, to_port=0x1F90) is None
+
+
+@pytest.mark.parametrize("foreign", ['settings={"theme":"dark"}', "name=a b", "user[id]=1", "version=2", "flag", "city=Köln"])
+def test_cookies_of_other_programs_are_ignored(server: PageServer, foreign: str) -> None:
+    assert ask(server, "/", Cookie=f"{foreign}; {cookie(server)}; {foreign}")[0].status == 200
+    assert ask(server, "/", Cookie=f"{foreign}; other-{cookie(server)}")[0].status == 403

@@ -5,11 +5,9 @@ In a large cluster, several processes read the pages. So the results are tuples,
 
 from __future__ import annotations
 
-import json
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -21,7 +19,7 @@ from vgpu_kube.scheduling import holds
 from vgpu_kubectl.model.amounts import quantity
 from vgpu_kubectl.model.objects import mig, plugin_resources
 from vgpu_kubectl.model.objects.dynamic_mig import PublishedMig
-from vgpu_kubectl.transport.text import parse_items, split_items
+from vgpu_kubectl.transport.text import iterate_items
 from vgpu_state import driver
 from vgpu_state.errors import MalformedInput
 from vgpu_state.objects.refs import PodRef
@@ -34,11 +32,8 @@ HELD = "held for preemption"  # how the views show the taint of a hold
 _DEVICE = re.compile(r"(vgpu|gpu)-(\d+)(-mig-.*)?\Z", re.ASCII)
 _MIG = "-mig-"
 ALL_GPUS = -1  # the number in the Place of the device `admin`
-_NEEDS_PARSING = b'"taints":', _MIG.encode(), b"\\"  # a page with one of these has data that `_plain_gpus` cannot read
 _RESOURCE_KEY = re.compile(f'"{plugin_resources.NAME.pattern}"'.encode())
 _RETIRED = (driver.RETIRED_KIND_TAINT, driver.MIG_RETIRED_TAINT)
-_STATUS = '"status":'
-_parse_prefix = json.JSONDecoder().raw_decode
 
 
 class PublishedGpu(NamedTuple):
@@ -98,23 +93,18 @@ class AllocatedDevice(NamedTuple):
 
 
 def slices_in(page: bytes) -> dict[GpuLocation, PublishedGpu]:
-    """Returns the GPUs in a page of ResourceSlices. It parses the JSON only if necessary, which takes four times as long."""
-    if not any(word in page for word in _NEEDS_PARSING):
-        with suppress(ValueError):
-            return _plain_gpus(split_items(page))
-    return read_slices(parse_items(page))
+    """Returns the GPUs in a page of ResourceSlices."""
+    return read_slices(iterate_items(page))
 
 
 def claims_in(page: bytes) -> dict[GpuLocation, list[AllocatedDevice]]:
-    """Returns the allocations in a page of ResourceClaims. Only the status of each claim is parsed."""
-    with suppress(ValueError):
-        return read_claims(_with_status_only(text) for text in split_items(page))
-    return read_claims(parse_items(page))
+    """Returns the allocations in a page of ResourceClaims."""
+    return read_claims(iterate_items(page))
 
 
 def nodes_in(page: bytes) -> NodeResources:
     """Works like `read_nodes` for a page. A page without GPU resources is not parsed; a placeholder shows that nodes exist."""
-    return read_nodes(parse_items(page)) if _RESOURCE_KEY.search(page) else {"": {}}
+    return read_nodes(iterate_items(page)) if _RESOURCE_KEY.search(page) else {"": {}}
 
 
 def read_slices(slices: Iterable[Document]) -> dict[GpuLocation, PublishedGpu]:
@@ -184,46 +174,6 @@ def is_whole_gpu(device: str) -> bool:
     return device.startswith("gpu-") and _MIG not in device
 
 
-def _plain_gpus(slices: Iterable[str]) -> dict[GpuLocation, PublishedGpu]:
-    """Works like `read_slices` on the text of slices that have no taints and no MIG devices."""
-    gpus: dict[GpuLocation, PublishedGpu] = {}
-    for text in slices:
-        if f'"driver":"{driver.NAME}"' not in text:
-            continue
-        node = _text_after('"nodeName":"', text)
-        for device in text.split('{"name":"'):
-            number = gpu_number(device.partition('"')[0])
-            if number is None:
-                continue
-            is_whole = device.startswith("gpu-")
-            if (node, number) not in gpus:
-                gpus[node, number] = PublishedGpu(
-                    uuid=_text_after('"uuid":{"string":"', device),
-                    model=_text_after('"productName":{"string":"', device),
-                    memory_bytes=quantity(_text_after('"memory":{"value":"', device)),
-                    cores_percent=quantity(_text_after('"cores":{"value":"', device)),
-                    is_whole_only=is_whole,
-                    memory_ratio=int(device.partition('"memoryRatio":{"int":')[2].partition("}")[0] or 100),
-                )
-            if is_whole:
-                whole_bytes = quantity(_text_after('"memory":{"value":"', device))
-                gpus[node, number] = gpus[node, number]._replace(whole_bytes=whole_bytes)
-            elif gpus[node, number].is_whole_only:
-                gpus[node, number] = gpus[node, number]._replace(is_whole_only=False)
-    return gpus
-
-
-def _with_status_only(text: str) -> Document:
-    """Parses only the name and status of a claim. The API server writes an object's name before any text that users choose."""
-    names = {"namespace": _text_after('"namespace":"', text), "name": _text_after('"name":"', text)}
-    return {"metadata": names, "status": _parse_prefix(text[text.index(_STATUS) + len(_STATUS) :])[0]}
-
-
-def _text_after(begin: str, text: str) -> str:
-    """Returns the text from `begin` to the next quotation mark, or "" if `begin` is absent."""
-    return text.partition(begin)[2].partition('"')[0]
-
-
 def _read_device(device: Document) -> PublishedGpu:
     """Returns the GPU as one of its devices describes it."""
     attributes = device.get("attributes") or {}
@@ -285,10 +235,7 @@ def _read_allocation(claim: Document, result: Document) -> AllocatedDevice:
 
 
 def _target_pod(allocated: Document) -> PodRef | None:
-    """Returns the pod that the claim extends, if any.
-
-    The allocation repeats the configuration, so the spec need not be parsed.
-    """
+    """Returns the pod that the claim extends, if any. The allocation repeats the configuration of the spec."""
     if "config" not in allocated:
         return None
     try:

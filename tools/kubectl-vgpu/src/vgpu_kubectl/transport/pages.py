@@ -54,7 +54,7 @@ class Page(NamedTuple):
     def next_token(self) -> str:
         """The continue token for the next page of the list, or "" on the last page."""
         head, items, _ = self._read_prefix(_HEAD).partition(b'"items":')
-        if not items:  # a real API server writes "items" near the start
+        if not items or b'"metadata":' not in head:  # a list of custom resources has its metadata last
             return str((parse_object(self.text).get("metadata") or {}).get("continue") or "")
         match = _TOKEN.search(head)
         return str(json.loads(match[1])) if match else ""

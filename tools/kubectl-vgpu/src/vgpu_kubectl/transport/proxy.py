@@ -69,7 +69,7 @@ def run_proxy(flags: Sequence[str], *, program: str = "kubectl", login: LoginSta
 
 def find_namespace(flags: Sequence[str], *, program: str = "kubectl") -> str:
     """Returns the namespace of the user's context."""
-    command = [program, "config", "view", "--minify", "--output=jsonpath={..namespace}", *flags]
+    command = [program, "config", "view", "--minify", "--output=jsonpath={.contexts[0].context.namespace}", *flags]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode == 0:
         return done.stdout or "default"

@@ -123,7 +123,7 @@ def _key(document: Document) -> str:
 
 
 def _encode(document: Document) -> bytes:
-    """Compresses an object in the form of a list item, which begins with its metadata, unlike the object of a watch event."""
+    """Compresses an object in the form of a list item, which has no kind, unlike the object of a watch event."""
     if "involvedObject" not in document:  # see `parse_items`
         document["metadata"].pop("managedFields", None)
     item = {name: value for name, value in document.items() if name not in ("kind", "apiVersion")}

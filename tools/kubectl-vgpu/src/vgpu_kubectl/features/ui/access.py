@@ -7,7 +7,6 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from email.message import Message
-from http.cookies import CookieError, SimpleCookie
 from urllib.parse import parse_qs
 
 _LOOPBACK_HOST = re.compile(r"(127\.0\.0\.1|localhost)(:\d+)?", re.ASCII)
@@ -48,11 +47,9 @@ class Access:
         return f"vgpu-{self.port}"
 
     def _key_in_cookies(self, cookies: str) -> str:
-        try:
-            cookie = SimpleCookie(cookies).get(self._cookie_name)
-        except CookieError:
-            return ""
-        return cookie.value if cookie else ""
+        """Returns our cookie's value. `SimpleCookie` would give up at another program's cookie that it finds invalid."""
+        pairs = (cookie.strip().partition("=") for cookie in cookies.split(";"))
+        return next((value for name, _, value in pairs if name == self._cookie_name), "")
 
     def _matches_key(self, shown: str) -> bool:
         return hmac.compare_digest(shown.encode(), self.key.encode())
