@@ -16,7 +16,7 @@ _COMMAND = re.compile(r"(?<=:) `(kubectl [^`]*)`(?:; )?")
 
 
 def why(options: argparse.Namespace, api: Api) -> CommandResult:
-    """Returns the reasons, the cause first. The text has the first three, and the document has all."""
+    """Returns the measurements and the reasons, the cause first. The text has three reasons, and the document has all."""
     kind, _, name = options.pod.rpartition("/")
     pod, diagnosis = diagnose_workload(api, kind, name) if kind else (name, diagnose(api, name))
     reasons = [add_flags(reason, api.kubectl_flags) for reason in diagnosis.reasons]
@@ -24,10 +24,12 @@ def why(options: argparse.Namespace, api: Api) -> CommandResult:
     document = {"phase": diagnosis.phase, "node": diagnosis.node}
     if diagnosis.verdict is not None:
         document = {**document, "fits": diagnosis.verdict.fits, "fits_without": diagnosis.verdict.fits_without}
+    if diagnosis.measurements:
+        document = {**document, "measurements": diagnosis.measurements}
     if kind:
         document = {"pod": pod, **document}
     heading = [f"pod {pod} of {kind.lower()}/{name}:"] if kind and pod else []
-    shown = [*heading, *(_bullet(reason) for reason in reasons[:_MAX_BULLETS])]
+    shown = [*heading, *diagnosis.measurements, *(_bullet(reason) for reason in reasons[:_MAX_BULLETS])]
     if details := reasons[_MAX_BULLETS:]:
         shown.append(f"Add -o yaml for {len(details)} more detail{'s' if details[1:] else ''}.")
     return CommandResult(document={**document, "reasons": reasons}, shown=shown, is_prose=True)

@@ -15,6 +15,7 @@ from vgpu_kube.fields import claim_names
 from vgpu_kube.scheduling import holds
 from vgpu_kubectl.features.diagnosis.foreign_state import explain_foreign_state
 from vgpu_kubectl.features.diagnosis.limits import find_view
+from vgpu_kubectl.features.diagnosis.measurements import Measurement, read_measurements
 from vgpu_kubectl.features.diagnosis.node import NodeFaults
 from vgpu_kubectl.features.diagnosis.obstacles import explain_limits, explain_missing_devices
 from vgpu_kubectl.features.diagnosis.old_driver import explain_old_driver
@@ -44,12 +45,16 @@ from vgpu_kubectl.transport.errors import ApiFailed, NotFound
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Diagnosis:
-    """The explanation of a pod. `reasons` are sentences, the cause first. Only a pod that waits for a node has a `verdict`."""
+    """The explanation of a pod. `reasons` are sentences, the cause first.
+
+    Only a pod that waits for a node has a `verdict`, and only a running pod has `measurements`.
+    """
 
     phase: str | None
     node: str | None
     verdict: Verdict | None
     reasons: list[str]
+    measurements: tuple[str, ...] = ()
 
 
 def diagnose(api: Api, name: str) -> Diagnosis:
@@ -67,17 +72,20 @@ def diagnose_pod(api: Api, pod: Document) -> Diagnosis:
     """Diagnoses a pod that the caller has read."""
     node, phase = pod["spec"].get("nodeName"), fields.status(pod).get("phase")
     claims, missing = _read_claims(pod, api)
-    verdict = None
+    verdict, measured = None, []
     if "deletionTimestamp" in pod["metadata"]:
         reasons = [*preemption.explain_victim(pod), *_terminating(pod, claims, api)]
     elif fields.has_terminated(pod):
         reasons = _terminated(pod, api)
     elif node:
-        reasons = explain_unallocated(pod, claims) or _with_node(pod, claims, api)
+        measured = read_measurements(api, pod)
+        reasons = explain_unallocated(pod, claims) or _with_node(pod, claims, measured, api)
     else:
         verdict, reasons = _not_scheduled(pod, claims, missing, api)
     reasons[1:1] = explain_size_annotations(pod)  # only three reasons are printed
-    return Diagnosis(phase=phase, node=node, verdict=verdict, reasons=adapt_remedies(api, [*_as_companion(claims), *reasons]))
+    reasons = adapt_remedies(api, [*_as_companion(claims), *reasons])
+    facts = tuple(fact for measurement in measured for fact in measurement.describe())
+    return Diagnosis(phase=phase, node=node, verdict=verdict, reasons=reasons, measurements=facts)
 
 
 def _terminated(pod: Document, api: Api) -> list[str]:
@@ -120,14 +128,17 @@ def _pending_shrinks(claims: Sequence[Document], api: Api, now: datetime) -> Ite
             )
 
 
-def _with_node(pod: Document, claims: Sequence[Document], api: Api) -> list[str]:
+def _with_node(pod: Document, claims: Sequence[Document], measured: Sequence[Measurement], api: Api) -> list[str]:
     """Explains a scheduled pod. An unhealthy GPU or a lack of GPU memory comes first, because it explains the restarts."""
     causes = _causes_in_logs(pod, api)
     troubles = list(container_problems(pod, guess="") if causes else container_errors(pod))
     stale = []
     with suppress(ApiFailed):  # the user may be unable to list Events
         stale = explain_stale_allocation(pod, _events_of(pod["metadata"]["name"], api)) if claims else []
-    return list(dict.fromkeys([*stale, *explain_health(pod), *causes, *_on_node(pod, claims, troubles, api)]))
+    reasons = list(dict.fromkeys([*stale, *explain_health(pod), *causes, *_on_node(pod, claims, troubles, api)]))
+    suspicions = [] if causes else [reason for measurement in measured for reason in measurement.explain()]
+    has_fault = bool(troubles) or len(reasons) > 1  # otherwise the only reason is that it runs
+    return [*reasons, *suspicions] if has_fault else [*suspicions, *reasons]
 
 
 def _on_node(pod: Document, claims: Sequence[Document], troubles: Sequence[str], api: Api) -> list[str]:

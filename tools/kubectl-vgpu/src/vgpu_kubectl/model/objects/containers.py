@@ -15,6 +15,7 @@ START_FAILURES = ("StartError", "ContainerCannotRun")
 
 _HEALTH_PAGE = "docs/operate/gpu-health.md"
 _NORMAL_WAITS = ("ContainerCreating", "PodInitializing")
+_SIGNAL_EXITS = (137, 143)  # SIGKILL and SIGTERM
 
 
 def explain_containers(pod: Document, hint: Callable[[str, int], str]) -> list[str]:
@@ -30,14 +31,29 @@ def explain_containers(pod: Document, hint: Callable[[str, int], str]) -> list[s
         if end.get("reason") in START_FAILURES and end.get("message"):
             symptoms.append(describe_failed_start(name, end))
         elif (code := end.get("exitCode")) and not is_oom_kill(end):
-            symptoms.append(f"container {name} exited with code {code}{'' if health else hint(name, code)}")
+            kill = "" if health or fields.has_terminated(pod) else explain_kill(pod, name, end)
+            symptoms.append(kill or f"container {name} exited with code {code}{'' if health else hint(name, code)}")
     return [*health, *explain_oom_kills(pod), *symptoms]
 
 
 def explain_oom_kills(pod: Document) -> list[str]:
     """Returns a sentence with a remedy for each container that was killed for a lack of main memory, and has not recovered."""
-    names = (status["name"] for status in fields.container_statuses(pod) if is_oom_kill(last_failure(status)))
-    return [f"container {name} ran out of main memory, not GPU memory (OOMKilled); {_more_memory(pod, name)}" for name in names]
+    ends = {status["name"]: last_failure(status) for status in fields.container_statuses(pod)}
+    return [explain_kill(pod, name, end) for name, end in ends.items() if is_oom_kill(end)]
+
+
+def explain_kill(pod: Document, container: str, end: Document) -> str:
+    """Returns a sentence with a remedy if the OOM killer caused this `terminated` state, or a probe may have. Otherwise ""."""
+    spec = next((candidate for candidate in fields.containers(pod) if candidate["name"] == container), {})
+    if is_oom_kill(end):
+        return f"container {container} ran out of main memory, not GPU memory (OOMKilled); {_more_memory(pod, spec)}"
+    probes = " or ".join(probe for probe in ("startupProbe", "livenessProbe") if probe in spec)
+    if not probes or end.get("exitCode") not in _SIGNAL_EXITS:
+        return ""
+    return (
+        f"container {container} exited with code {end['exitCode']}, as it does when its {probes} fails; if the program is only "
+        "slow, for example while it loads a model, raise the probe's failureThreshold or timeoutSeconds"
+    )
 
 
 def is_oom_kill(end: Document) -> bool:
@@ -110,8 +126,7 @@ def _explain_fault(pod: Document, health: str, message: str) -> str:
     return f"unhealthy: {message}; {advise_on_broken_gpu(pod)}" if message else f"unhealthy; {doctor}"
 
 
-def _more_memory(pod: Document, container: str) -> str:
-    spec = next((candidate for candidate in fields.containers(pod) if candidate["name"] == container), {})
+def _more_memory(pod: Document, spec: Document) -> str:
     for owner, holder in (("its", spec), ("the pod's", pod["spec"])):
         if limit := fields.mapping(holder, "resources", "limits").get("memory"):
             return f"raise {owner} limit `memory`, which is {limit}"
