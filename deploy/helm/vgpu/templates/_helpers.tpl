@@ -35,6 +35,7 @@
   {{- $labels := dict "app.kubernetes.io/instance" .Release.Name "app.kubernetes.io/managed-by" .Release.Service }}
   {{- $_ := set $labels "app.kubernetes.io/version" (.Values.image.tag | default .Chart.AppVersion | include "vgpu.labelValue") }}
   {{- $_ = set $labels "helm.sh/chart" (print .Chart.Name "-" .Chart.Version | include "vgpu.labelValue") }}
+  {{- if not .Chart.IsRoot }}{{ $_ = set $labels "manager.nvidia.com/subchart" (include "vgpu.labelValue" .Chart.Name) }}{{ end }}
   {{- merge dict (.Values.commonLabels | default dict) $labels | toYaml }}
 {{- end }}
 

@@ -20,7 +20,8 @@ from vgpu_testkit.kubectl.scenes.notebook import (
 from vgpu_testkit.kubectl.terminal import Terminal
 from vgpu_testkit.messages import Mentions
 
-UPGRADE = "helm upgrade vgpu CHART -n vgpu-manager --reset-then-reuse-values"
+UPGRADE = "helm upgrade vgpu CHART -n vgpu-manager --version 0.8.1+site --reset-then-reuse-values"
+WHICH_CHART = "(CHART is the chart in your registry, or the file vgpu-0.8.1+site.tgz)"
 
 
 @pytest.fixture
@@ -36,8 +37,8 @@ def add(component: str) -> str:
     ("release", "advice", "expected"),
     [
         ("", add("packing"), add("packing")),
-        ("vgpu", add("packing"), f"run `{UPGRADE} --set components.packing=true`"),
-        ("vgpu", REINSTALL, f"run `{UPGRADE}`"),
+        ("vgpu", add("packing"), f"run `{UPGRADE} --set components.packing=true` {WHICH_CHART}"),
+        ("vgpu", REINSTALL, f"run `{UPGRADE}` {WHICH_CHART}"),
         ("vgpu", add("monitor"), "check the node's pod of vgpu-monitor (`kubectl get pods -n vgpu-manager -o wide`)"),
         ("", add("gpu-hotplug"), "install nri-plugin and then components/gpu-hotplug, which requires it"),
         ("", add("extended-resource"), "replace device-plugin with components/extended-resource"),
@@ -47,6 +48,7 @@ def add(component: str) -> str:
 def test_advice_is_the_remedy_of_this_installation(terminal: Terminal, release: str, advice: str, expected: str) -> None:
     services = {"vgpu-manager": "dra-plugin", "vgpu-monitor": "monitor", "vgpu-device-plugin": "device-plugin"}
     terminal.objects["daemonsets"] = [daemon_set(name, service, release=release) for name, service in services.items()]
+    terminal.objects["daemonsets"][0]["metadata"]["labels"] |= {"helm.sh/chart": "vgpu-0.8.1_site"} if release else {}
 
     with opened_api(terminal) as api:
         assert adapt_remedies(api, [f"it fails; {advice}."]) == [f"it fails; {expected}."]
@@ -57,7 +59,8 @@ def test_advice_is_the_remedy_of_this_installation(terminal: Terminal, release: 
     [
         ("vgpu-0.2.0", "", add("packing"), "set the Helm value components.packing=true"),
         ("vgpu-0.2.0", "", REINSTALL, "apply the manifests of the release again"),
-        ("vgpu-0.2.0", "vgpu", add("packing"), f"run `{UPGRADE} --set components.packing=true`"),
+        ("vgpu-0.8.0", "", add("packing"), "set the Helm value components.packing=true"),
+        ("vgpu-0.7.0", "maybe-a-parent", add("packing"), "set the Helm value components.packing=true"),
         ("platform-1.0.0", "", add("packing"), add("packing")),
     ],
 )

@@ -2,7 +2,7 @@
 
 Messages give both forms of a remedy, because a service cannot know which one applies. A Helm release gets a `helm upgrade`
 command. The output of `helm template`, as Argo CD applies it, has the chart's label but no release, and gets only the value.
-So does a release of Flux, which would undo the command.
+So does a release of Flux, which would undo the command, and a subchart, whose parent chart and its version are unknown.
 """
 
 from __future__ import annotations
@@ -21,6 +21,9 @@ from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed
 
 _CHANGE = re.compile(r"\b(add|remove) components/([\w-]+) \(Helm: ([\w.-]+=\w+)\)")
+_CHART = re.compile(r"vgpu-(v?\d[\w.-]*)")
+_SUBCHART = "manager.nvidia.com/subchart"  # a label with the key of our values in the parent chart
+_UNMARKED_VERSION = re.compile(r"0\.[0-7]\.")  # These lack that label. Our chart must never replace a parent chart.
 _DAEMON_SETS = {"monitor": "vgpu-monitor", "library-set": "vgpu-library", "gpu-setup": "vgpu-gpu-setup", "mps": "vgpu-mps"}
 # The Helm chart has these rules in terms of components.
 _REQUIRED_SERVICE = {"gpu-hotplug": "nri-plugin", "old-names": "webhook"}
@@ -44,10 +47,8 @@ def adapt_remedies(api: Api, texts: Sequence[str]) -> list[str]:
 
 
 def _tailored(text: str, workloads: Sequence[Document]) -> str:
-    if release := _helm_release(workloads):
-        text = text.replace(REINSTALL, f"run `helm upgrade {release} --reset-then-reuse-values`")
-    elif _is_from_chart(workloads):
-        text = text.replace(REINSTALL, "apply the manifests of the release again")
+    if _chart_version(workloads) or _label(workloads, _SUBCHART):
+        text = text.replace(REINSTALL, _helm_upgrade(workloads) or "apply the manifests of the release again")
     return _CHANGE.sub(lambda change: _remedy(change, workloads), text.replace(ASK_FOR_PRIVILEGES, _ALLOW_PRIVILEGES))
 
 
@@ -55,9 +56,11 @@ def _remedy(change: re.Match[str], workloads: Sequence[Document]) -> str:
     verb, component, value = change.groups()
     if verb == "add" and (obstacle := _obstacle(component, workloads)):
         return obstacle
-    if release := _helm_release(workloads):
-        return f"run `helm upgrade {release} --reset-then-reuse-values --set {value}`"
-    return f"set the Helm value {value}" if _is_from_chart(workloads) else change[0]
+    if subchart := _label(workloads, _SUBCHART):
+        return f"set the Helm value {subchart}.{value} in the parent chart"
+    if _chart_version(workloads):
+        return _helm_upgrade(workloads, value) or f"set the Helm value {value}"
+    return change[0]
 
 
 def _obstacle(component: str, workloads: Sequence[Document]) -> str:
@@ -74,13 +77,27 @@ def _obstacle(component: str, workloads: Sequence[Document]) -> str:
     return ""
 
 
-def _is_from_chart(workloads: Iterable[Document]) -> bool:
-    return any(fields.labels(workload).get("helm.sh/chart", "").startswith("vgpu-") for workload in workloads)
+def _helm_upgrade(workloads: Sequence[Document], value: str = "") -> str:
+    """Returns the advice to apply the installed version again, with the value if any, or "" if no command is safe.
 
-
-def _helm_release(workloads: Iterable[Document]) -> str:
-    """Returns the arguments that name the release, or "" without Helm. Helm does not record where the chart came from."""
+    Helm does not record where the chart came from, and ignores --version for a file.
+    """
+    version = _chart_version(workloads)
+    if _label(workloads, _SUBCHART) or _UNMARKED_VERSION.match(version):
+        return ""
     for metadata in (workload["metadata"] for workload in workloads if not find_gitops_tool(workload)):
         if release := (metadata.get("annotations") or {}).get(HELM_RELEASE):
-            return f"{release} CHART -n {metadata['namespace']}"
+            target = f"{release} CHART -n {metadata['namespace']}"
+            command = f"helm upgrade {target} --version {version} --reset-then-reuse-values --set {value}".removesuffix(" --set ")
+            return f"run `{command}` (CHART is the chart in your registry, or the file vgpu-{version}.tgz)"
     return ""
+
+
+def _chart_version(workloads: Iterable[Document]) -> str:
+    """Returns the version of our chart, or "" if the workloads are not from it. A label has "_" in place of "+"."""
+    chart = _CHART.fullmatch(_label(workloads, "helm.sh/chart"))
+    return chart[1].replace("_", "+") if chart else ""
+
+
+def _label(workloads: Iterable[Document], key: str) -> str:
+    return next(filter(None, (fields.labels(workload).get(key) for workload in workloads)), "")
