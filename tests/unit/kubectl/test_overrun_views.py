@@ -43,7 +43,8 @@ def overrun(terminal):
         ({"memory_used_bytes": 9 * GIB}, 0),
         ({"memory_used_bytes": None}, 0),
         ({"memory_used_bytes": 24 * GIB, "memory_limit_bytes": None}, 0),
-        ({"memory_used_bytes": 24 * GIB, "virtual_memory_used_bytes": 16 * GIB}, 0),
+        ({"memory_used_bytes": 10 * GIB, "virtual_memory_used_bytes": 4 * GIB}, 2 * GIB),
+        ({"memory_used_bytes": 4 * GIB, "virtual_memory_used_bytes": 4 * GIB}, 0),
         ({"memory_used_bytes": 24 * GIB, "device": "gpu-3"}, 0),
     ],
 )
@@ -125,3 +126,12 @@ def test_doctor_names_the_offenders_the_largest_first(terminal):
         "- container main of pod team/small: 2.0 GiB too much on node-a, GPU-0003",
     ]
     assert finding["advice"] == Mentions("`kubectl vgpu why large -n research`")
+
+
+def test_describe_adds_virtual_memory_to_the_usage(terminal):
+    container = replace(USE.containers[0], parts=(replace(PART, virtual_memory_used_bytes=4 * GIB),))
+    terminal.answers[proxied("monitor", 9405, "usage")] = encode_usage(replace(USE, containers=(container,))).decode()
+
+    rows = [" ".join(line.split()) for line in terminal.type("describe", "notebook").stdout.splitlines()]
+
+    assert rows[-2:] == [Mentions("used 2.0 GiB"), "4.0 GiB in addition, in the node's main memory"]

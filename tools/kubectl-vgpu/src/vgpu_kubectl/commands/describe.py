@@ -88,7 +88,7 @@ def _usage_rows(use: DeviceUsage) -> Iterator[_Row]:
     via = "the node's monitor" if use.age_s is None else f"the claim's status, {format_duration(use.age_s)} ago"
     yield "used", format_gib(use.memory_used_bytes), format_percent(use.compute_used_percent), f"the GPU driver, via {via}"
     if use.virtual_memory_used_bytes:
-        yield "", format_gib(use.virtual_memory_used_bytes), "", "of this in the node's main memory, not on the GPU"
+        yield "", format_gib(use.virtual_memory_used_bytes), "", "in addition, in the node's main memory"
     if excess := excess_bytes(use):
         yield "overrun", format_gib(excess), "", "above the limit; see `kubectl vgpu why`"
 

@@ -62,7 +62,7 @@ def excess_bytes(part: DeviceUsage) -> int:
     """Returns by how much a share's memory on the GPU exceeds its limit. It is 0 within the tolerance, or if unknown."""
     if not part.device.startswith("vgpu-") or not part.memory_limit_bytes or part.memory_used_bytes is None:
         return 0
-    used_bytes = part.memory_used_bytes - (part.virtual_memory_used_bytes or 0)
+    used_bytes = part.memory_used_bytes
     return used_bytes - part.memory_limit_bytes if is_overrun(used_bytes=used_bytes, limit_bytes=part.memory_limit_bytes) else 0
 
 
