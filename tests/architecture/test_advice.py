@@ -7,6 +7,7 @@ import re
 
 import pytest
 
+from vgpu_kubectl.commands.parser import cluster_parser
 from vgpu_testkit.surface import advice
 from vgpu_testkit.surface.advice import Message
 
@@ -15,6 +16,16 @@ _PAGE = "docs/use/why.md"
 
 def test_every_name_in_a_message_exists() -> None:
     assert [(message.origin, error) for message in advice.messages() for error in advice.errors(message)] == []
+
+
+def test_commands_of_the_plugin_with_flags_have_their_required_arguments() -> None:
+    """A command without flags may be only mentioned. One with a computed part cannot be checked here."""
+    pattern = re.compile(r"`kubectl vgpu ([\w ]+ -[\w =/-]+)`")
+    commands = {command for message in advice.messages() for command in pattern.findall(message.text)}
+
+    parsed = [cluster_parser().parse_args(re.sub("[A-Z]{2,}", "name", command).split()) for command in commands]
+
+    assert {"top", "why"} <= {options.command for options in parsed}
 
 
 def test_whole_gpu_is_advised_only_where_the_pool_is_known_to_have_one() -> None:

@@ -71,3 +71,11 @@ def test_only_queries_of_many_nodes_report_progress(terminal: Terminal) -> None:
 
     assert (len(answers), len(shown)) == (33, 34)
     assert (shown[0], *shown[-2:]) == ("Querying nodes: 1 of 33 ...", "Querying nodes: 33 of 33 ...", "")
+
+
+@pytest.mark.parametrize("program", ["kubectl-vgpu", "vgpuctl"])
+def test_program_without_a_command_lists_the_commands(terminal: Terminal, program: str) -> None:
+    done = terminal.type(program=program)
+
+    assert (done.returncode, done.stdout) == (2, "")
+    assert {"top", "who", "describe"} <= {line.split()[0] for line in done.stderr.splitlines() if line}

@@ -16,7 +16,7 @@ from vgpu_kubectl.output.arguments.flags import split_global_flags
 from vgpu_kubectl.output.arguments.order import normalize_arguments
 from vgpu_kubectl.transport.errors import ApiFailed
 
-_SUCCESS, _FAILURE, _INTERRUPTED = 0, 1, 130
+_SUCCESS, _FAILURE, _USAGE_ERROR, _INTERRUPTED = 0, 1, 2, 130
 _NODE_PROGRAM, _NODE_OPTION = "vgpuctl", "--node"
 _COMPLETION_PROGRAM = "kubectl_complete-vgpu"
 _WINDOWS = ("win32", "cygwin", "msys")  # `kubectl proxy` is reached through a Unix socket
@@ -71,6 +71,8 @@ def _complete(arguments: list[str]) -> int:
 
 
 def _parse(parser: argparse.ArgumentParser, arguments: list[str]) -> argparse.Namespace:
+    if not arguments:
+        parser.exit(_USAGE_ERROR, parser.format_help())
     return parser.parse_args(normalize_arguments(arguments, parser))
 
 

@@ -167,7 +167,7 @@ def _add_selftest(commands: _Commands, cluster: argparse.ArgumentParser) -> None
     add("--compute", action="store_true", help=meaning)
     add("--memory", type=arguments.parse_memory_bytes, default="2Gi", help="the size of the share (default: %(default)s)")
     add("--timeout", type=arguments.parse_timeout_s, default="60s", help="how long to wait for the pod (default: %(default)s)")
-    add("--skip-if-full", action="store_true", help="exit with 0 if the pod cannot start only because other pods hold the GPUs")
+    add("--skip-if-full", action="store_true", help="exit with 0 if the pod cannot start only because the GPUs or nodes are full")
     _add_output(added)
 
 

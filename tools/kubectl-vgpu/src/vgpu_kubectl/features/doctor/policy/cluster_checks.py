@@ -169,7 +169,7 @@ def check_claims(claims: Iterable[Document], *, now: datetime) -> Iterator[Findi
     if stuck:
         yield wrong(
             f"these claims were deleted, and still hold a GPU: {join_names(stuck)}",
-            "`kubectl vgpu who -A` lists their pods, which must terminate first; if one is stuck in Terminating, "
+            "`kubectl vgpu top pods -A` lists their pods, which must terminate first; if one is stuck in Terminating, "
             "`kubectl vgpu why POD -n NAMESPACE` shows what it waits for",
         )
     if unused:
