@@ -189,7 +189,7 @@ def test_upgraded_packages_leave_a_pod_working_until_the_drain_and_the_reboot(we
 
     advice = web.why("no longer match its loaded kernel module", "keep the pod while it works")
     findings = wait_for_doctor(web.cluster, "gpu-lost driver-mismatch", "VgpuGpuUnhealthy", is_good=False)
-    assert findings == Mentions("drain the node, which stops its pods, and reboot it")
+    assert findings == Mentions("drain the node, which stops its pods, then reboot and uncordon it")
     assert re.findall("delete the|replace the GPU|is lost", advice + findings) == []
     assert namespace.inside(first, "sh", "-c", "echo allocate 100 | cuda-shell") == "ok\n"
 

@@ -73,8 +73,8 @@ class SetupJournal:
             return
         except (OSError, ShapeError) as exc:
             raise StartFailed(
-                f"cannot read {self._path}: {exc}; run the version that wrote it, or drain the node, delete the file and destroy "
-                "the remaining instances with `nvidia-smi mig`"
+                f"cannot read {self._path}: {exc}; run the version that wrote it, or drain the node, delete the file, destroy "
+                "the remaining instances with `nvidia-smi mig`, and uncordon the node"
             ) from exc
         if stored.boot_id == self._content.boot_id:
             self._content = stored

@@ -25,7 +25,8 @@ class DriverFault(StrEnum):
 
     @property
     def remedy(self) -> str:
-        repair = "drain the node, which stops its pods, and reboot it" if self is DriverFault.MISMATCH else "install the driver"
+        reboot = "drain the node, which stops its pods, then reboot and uncordon it"
+        repair = reboot if self is DriverFault.MISMATCH else "install the driver"
         return f"unless the driver is being installed or its container is restarting, {repair}: {PAGE}"
 
     @property

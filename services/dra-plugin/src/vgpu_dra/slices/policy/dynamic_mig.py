@@ -83,7 +83,9 @@ def find_obstacle(inventory: Inventory, *, rules: PublishRules, features: Featur
             "DRAPartitionableDevices and DRADeviceTaints",
         )
     if layout not in _LAYOUTS_WITHOUT_INSTANCES:
-        return _obstacle("mig-manager", f"{_owned_by_manager(layout)}; drain the node and set the label to all-enabled")
+        return _obstacle(
+            "mig-manager", f"{_owned_by_manager(layout)}; drain the node, set the label to all-enabled, and uncordon it"
+        )
     return None
 
 
@@ -93,7 +95,9 @@ def find_gap(inventory: Inventory, *, rules: PublishRules) -> DynamicMigProblem 
     if not mig.is_dynamic or not (gpus or mig.is_set_by_pool):
         return None
     if not gpus:
-        return _obstacle("mig-mode", "no GPU of dra-plugin is in MIG mode; drain the node and run `nvidia-smi -mig 1`")
+        return _obstacle(
+            "mig-mode", "no GPU of dra-plugin is in MIG mode; drain the node, run `nvidia-smi -mig 1`, and uncordon it"
+        )
     if unknown := [gpu.uuid for gpu in gpus if not gpu.mig_placements]:
         return _obstacle(
             "gpu-setup",

@@ -8,6 +8,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.diagnosis.limits import explain_quota, find_view
 from vgpu_kubectl.features.diagnosis.pod import Diagnosis, diagnose_pod, with_diagnosis_cache
+from vgpu_kubectl.features.installation.cordon import explain_cordon
 from vgpu_kubectl.features.why import workloads
 from vgpu_kubectl.features.why.tenant import limits, remedies
 from vgpu_kubectl.model.events import latest_warnings
@@ -46,6 +47,8 @@ def _explain_rejection(api: Api, kind: str, creator: Document, pods: Sequence[Do
     pod = workloads.next_pod(kind, creator)
     view = find_view(api, pod)
     if not (quota := limits.denying_quota(failures[0])):
-        return [f"the API server rejects its pods: {failures[0]}", remedies.retry(kind, creator, view)]
+        cordon = explain_cordon(api) if "failed calling webhook" in failures[0] else None
+        causes = ["; ".join(cordon)] if cordon else []
+        return [*causes, f"the API server rejects its pods: {failures[0]}", remedies.retry(kind, creator, view)]
     reasons = explain_quota(api, quota, pod, [], view, wanted=limits.pod_usage(pod), denial=failures[0])
     return [*reasons, remedies.retry(kind, creator, view)]

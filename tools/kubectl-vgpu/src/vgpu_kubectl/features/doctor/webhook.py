@@ -7,9 +7,10 @@ from contextlib import suppress
 from copy import copy
 
 from vgpu_kube.documents import Document
-from vgpu_kubectl.features.doctor.finding import Finding, Verdict, note
+from vgpu_kubectl.features.doctor.finding import Finding, Verdict, note, wrong
 from vgpu_kubectl.features.doctor.policy import webhook_checks
 from vgpu_kubectl.features.doctor.policy.webhook_checks import CONFIGURATION, NAME, PACKING_CONFIGURATION, Webhook
+from vgpu_kubectl.features.installation.cordon import explain_cordon
 from vgpu_kubectl.features.installation.reading import ADMISSION, RBAC, find, items, read_controllers
 from vgpu_kubectl.model.installed.workloads import services_of
 from vgpu_kubectl.transport.api import Api
@@ -32,6 +33,8 @@ def examine_webhook(api: Api, namespace: str) -> Iterator[Finding]:
     if not webhook.is_installed:
         return
     failures = list(webhook_checks.check_objects(webhook))
+    if failures and (cordon := explain_cordon(api)):
+        yield wrong(*cordon)
     yield from failures
     if failures or not webhook.claims_entry:
         return

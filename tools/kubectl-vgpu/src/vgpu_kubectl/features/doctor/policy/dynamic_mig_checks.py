@@ -20,7 +20,7 @@ _OBSTACLES = {
         "use Kubernetes 1.36.2 or newer, with the feature gates DRAPartitionableDevices and DRADeviceTaints",
     ),
     "mig-manager": ("MIG Manager owns the instances", "set the node label nvidia.com/mig.config to all-enabled"),
-    "mig-mode": ("no GPU is in MIG mode", "drain the node and run `nvidia-smi -mig 1`"),
+    "mig-mode": ("no GPU is in MIG mode", "drain the node, run `nvidia-smi -mig 1`, and uncordon it"),
     _GPU_SETUP: ("gpu-setup reports none", _ADD_GPU_SETUP),
     "profiles": ("migProfiles lists a profile that the GPUs do not have", "`nvidia-smi mig -lgip` lists their profiles"),
 }
