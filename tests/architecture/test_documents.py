@@ -280,7 +280,7 @@ def test_every_flag_that_a_document_gives_to_a_service_exists() -> None:
     known = {f"--{option.name}" for option in vars(options).values() if isinstance(option, Option)}
     known |= set(re.findall(r"--[a-z-]+", describe_flags()))
     services = "|".join(folder.name for folder in (ROOT / "services").iterdir())
-    given = _flags_in(rf"extraArgs: .*|\b(?:{services})(?:'s)?(?: flags?| with)?\s`?--[^`\n]*")
+    given = _flags_in(rf"extraArgs: .*|(?<![\w-])(?:{services})(?:'s)?(?: flags?| with)?\s`?--[^`\n]*")
 
     assert len(given) > 10
     assert {(page, flag) for page, flag in given if flag not in known} == set()

@@ -28,12 +28,12 @@ _ALL_PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
 _REPOSITORY = Path(__file__).parents[5]
 
 
-def kubectl_vgpu(cluster: Cluster, *arguments: str, config: Path | None = None, expected: int = 0) -> str:
+def kubectl_vgpu(cluster: Cluster, *arguments: str, config: Path | None = None, expected: int | set[int] = 0) -> str:
     """What `kubectl vgpu` prints, with one space between words. `config` is another user's kubeconfig."""
     path = f"{cluster.kubectl.parent}:{Path(sys.executable).parent}:{os.environ['PATH']}"
     environment = {**os.environ, "PATH": path, "KUBECONFIG": str(config or cluster.admin_kubeconfig)}
     done = subprocess.run(["kubectl", "vgpu", *arguments], env=environment, capture_output=True, text=True, check=False)
-    assert done.returncode == expected, done.stdout + done.stderr
+    assert done.returncode in ({expected} if isinstance(expected, int) else expected), done.stdout + done.stderr
     return " ".join(done.stdout.split())
 
 
