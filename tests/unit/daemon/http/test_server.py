@@ -98,3 +98,11 @@ async def test_a_page_with_a_bug_is_answered_and_logged(path: Path) -> None:
 
     assert answer.startswith(b"HTTP/1.1 500 Internal Server Error\r\n")
     assert [(line["event"], line["path"]) for line in logs] == [("http handler failed", "/bug")]
+
+
+@pytest.mark.parametrize("rest", [b"HTTP/1.0\r\n\r\n", b"HTTP/1.1\r\nHost: x\r\n\r\nno request\r\n\r\n"])
+async def test_a_long_last_answer_logs_no_traceback(path: Path, rest: bytes, caplog: pytest.LogCaptureFixture) -> None:
+    answer = await exchange(path, b"GET /long " + rest)
+
+    assert answer.endswith(LONG)
+    assert caplog.messages == []

@@ -78,7 +78,8 @@ class HttpConnection(asyncio.Protocol):
 
     def resume_writing(self) -> None:
         self._is_drained = True
-        self._next_request()
+        # Not from within asyncio's write callback, which would close a closed transport again.
+        asyncio.get_running_loop().call_soon(self._next_request)
 
     def abort(self) -> None:
         """Closes the connection immediately, and discards unsent data."""
@@ -117,6 +118,8 @@ class HttpConnection(asyncio.Protocol):
 
     def _next_request(self) -> None:
         """Continues with the next request, which may be buffered already."""
+        if self._transport.is_closing():
+            return
         if self._http.our_state is h11.DONE and self._http.their_state is h11.DONE:
             self._http.start_next_cycle()
             self._read()
