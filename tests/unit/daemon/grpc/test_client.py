@@ -261,3 +261,12 @@ async def test_method_that_the_peer_lacks_is_its_failure_and_told_from_others(se
     async with serving():
         with pytest.raises(MethodUnknown, match=r"^unknown method$"):
             await ask(peer, route="/vgpu.registrations.v1.Registrations/Newer")
+
+
+async def test_neither_end_remembers_every_call_of_a_connection(serving: Serving, peer: PeerSocket) -> None:
+    async with serving() as server:
+        for _ in range(1100):
+            await ask(peer)
+
+        ends = (peer._channel._protocol, *server.connections)
+        assert [len(end.connection._connection._closed_streams) for end in ends] == [1024, 1024]

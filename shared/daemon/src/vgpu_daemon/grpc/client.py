@@ -17,7 +17,7 @@ from grpclib.const import Status
 from grpclib.exceptions import GRPCError, StreamTerminatedError
 from grpclib.protocol import H2Protocol
 
-from vgpu_daemon.grpc import context, status
+from vgpu_daemon.grpc import closed_streams, context, status
 from vgpu_daemon.grpc.batching import BatchingTransport
 from vgpu_daemon.grpc.isolated import run_isolated
 from vgpu_daemon.waiting import is_set_within
@@ -39,6 +39,7 @@ class _Connection(H2Protocol):
 
     def __init__(self, plain: H2Protocol, ended: asyncio.Event) -> None:
         super().__init__(plain.handler, plain.config, plain.h2_config)
+        closed_streams.limit()
         self._ended = ended
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

@@ -14,7 +14,7 @@ from typing import Any, cast
 import structlog
 from grpclib.protocol import H2Protocol
 
-from vgpu_daemon.grpc import context
+from vgpu_daemon.grpc import closed_streams, context
 from vgpu_daemon.grpc.acceptor import Acceptor
 from vgpu_daemon.grpc.batching import BatchingTransport
 from vgpu_daemon.grpc.limits.connections import ConcurrencyLimit, ConnectionLimiter
@@ -65,6 +65,7 @@ class Connection(H2Protocol):
         on_end: Callable[[Connection], None],
     ) -> None:
         super().__init__(plain.handler, plain.config, plain.h2_config)
+        closed_streams.limit()
         self.door = door
         self.has_called = False
         self._limits = limits
