@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -72,3 +73,15 @@ def test_a_new_mount_at_the_same_place_is_no_fault() -> None:
     mounts.text = f"{AT_START}103 101 0:60 / /run/cdi rw - tmpfs tmpfs rw\n"
 
     assert directories.fault() is None
+
+
+def test_mount_table_is_parsed_again_only_after_a_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    table = AT_START
+    monkeypatch.setattr(Path, "read_text", lambda *_, **__: table)
+    directories = HostDirectories(lambda: (CDI,))
+    monkeypatch.setattr("vgpu_state.mountinfo.parse_mountinfo", parse := Mock(wraps=parse_mountinfo))
+    assert (directories.fault(), parse.call_count) == (None, 0)
+
+    table = AT_START.replace("/cdi /run/cdi", "/cdi//deleted /run/cdi")
+
+    assert (directories.fault() or "").startswith("/run/cdi: the host's directory was removed")

@@ -6,6 +6,7 @@ and this process does not see what others write. Only a restart of the container
 
 from __future__ import annotations
 
+import functools
 import os
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
@@ -23,7 +24,7 @@ RequiredDirectories = Callable[[], Iterable[Path]]
 
 def own_mounts() -> Sequence[MountEntry]:
     """The mount table of this process."""
-    return mountinfo.parse_mountinfo(Path("/proc/self/mountinfo").read_text(errors="surrogateescape"))
+    return _parse(Path("/proc/self/mountinfo").read_text(errors="surrogateescape"))
 
 
 class HostDirectories:
@@ -37,10 +38,7 @@ class HostDirectories:
 
     def fault(self) -> str | None:
         """Returns which directory was removed or renamed, and what to do. None if none was."""
-        paths = [os.path.realpath(path) for path in self._needed()]
-        seen = mountinfo.visible_mounts(self._mounts(), paths)
-        # The kernel shows the path that the directory has on its file system now. It ends in "//deleted" after a removal.
-        moved = [path for path in paths if path in seen and self._has_moved(seen[path])]
+        moved = self._find_moved()
         if not moved:
             self._fault.end()
             return None
@@ -52,5 +50,19 @@ class HostDirectories:
             _log.error("a directory of the host was replaced", reason=reason)
         return reason
 
+    def _find_moved(self) -> list[str]:
+        mounts = self._mounts()
+        if not any(map(self._has_moved, mounts)):
+            return []
+        paths = [os.path.realpath(path) for path in self._needed()]
+        seen = mountinfo.visible_mounts(mounts, paths)
+        return [path for path in paths if path in seen and self._has_moved(seen[path])]
+
     def _has_moved(self, mount: MountEntry) -> bool:
+        # The kernel shows the path that the directory has on its file system now. It ends in "//deleted" after a removal.
         return self._root_at_start.get(mount.mount_id, mount.root) != mount.root
+
+
+@functools.lru_cache(maxsize=1)  # Each probe reads the table, which rarely changes.
+def _parse(table: str) -> Sequence[MountEntry]:
+    return mountinfo.parse_mountinfo(table)
