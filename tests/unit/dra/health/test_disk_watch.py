@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from pathlib import PurePath
 
 import pytest
 from structlog.testing import capture_logs
 
+from vgpu_daemon import run
 from vgpu_daemon.workers import Workers
 from vgpu_dra.health.disk_watch import DiskWatch
 
@@ -41,3 +43,39 @@ async def test_lasting_fault_is_reported_again_before_its_event_expires(watch, t
             await watch.poll()
 
     assert [message[:6] for message in told] == ["cannot", "change", "cannot", "cannot"]
+
+
+@pytest.mark.parametrize(
+    ("blocks", "inodes", "free_inodes", "is_writable", "noticed_s"),
+    [
+        pytest.param(10**6, 10**6, 10**6, True, 300, id="a fault that only a write shows"),
+        pytest.param(10**6, 0, 0, True, 300, id="the same on btrfs"),
+        pytest.param(4095, 10**6, 10**6, True, 10, id="few blocks"),
+        pytest.param(10**6, 10**6, 1023, True, 10, id="few inodes"),
+        pytest.param(10**6, 10**6, 10**6, False, 10, id="read-only"),
+    ],
+)
+async def test_files_are_written_rarely_while_the_disk_has_room(
+    virtual_time, watch, full_disk, monkeypatch, blocks, inodes, free_inodes, is_writable, noticed_s
+) -> None:
+    space = os.statvfs_result((4096, 4096, 10**7, 10**7, blocks, inodes, free_inodes, free_inodes, 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: space)
+    monkeypatch.setattr(os, "access", lambda *_: is_writable)
+    tainted = []
+
+    async with run.background_tasks({"disk": watch.serve(every_s=10, on_recovery=lambda: None)}):
+        for seconds, free_bytes in ((noticed_s - 1, 0), (2, 0), (30, 1 << 30)):
+            with full_disk(free_bytes):
+                await virtual_time.advance(seconds)
+            tainted.append(watch.taint is not None)
+
+    assert tainted == [False, True, False]
+
+
+async def test_removed_directory_is_reported_at_the_next_poll(virtual_time, watch, tmp_path) -> None:
+    tmp_path.rmdir()
+
+    async with run.background_tasks({"disk": watch.serve(every_s=10, on_recovery=lambda: None)}):
+        await virtual_time.advance(11)
+
+    assert watch.taint.value == "ENOENT"

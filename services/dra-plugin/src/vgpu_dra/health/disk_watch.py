@@ -1,11 +1,14 @@
 """Polls whether the directories that Prepare needs are writable, so that the scheduler avoids the node before a pod fails there.
 
-It writes test files, because statvfs shows neither a user's quota nor whether this process may use the reserved blocks.
+Only test files decide, because statvfs shows neither a user's quota nor whether this process may use the reserved blocks. They
+are written rarely while statvfs shows ample room.
 """
 
 from __future__ import annotations
 
 import asyncio
+import itertools
+import os
 import tempfile
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
@@ -27,6 +30,8 @@ _FILES = 8  # about what a claim with one container needs
 # The fault ends only with more space, and after several polls. Otherwise each deleted pod would remove the taint for a moment.
 _FILES_TO_RECOVER = 64
 _POLLS_TO_RECOVER = 3
+_AMPLE_BYTES, _AMPLE_INODES = 16 << 20, 1024
+_WRITE_EVERY_POLLS = 30
 _REPORT_EVERY_POLLS = 60  # an Event expires after an hour
 
 
@@ -61,12 +66,14 @@ class DiskWatch:
 
     async def serve(self, *, every_s: float, on_recovery: Callable[[], None]) -> None:
         """Polls until cancelled. `on_recovery` runs on a worker thread before a fault ends, and may raise StorageFailed."""
-        while True:
+        for count in itertools.count(1):
             await asyncio.sleep(every_s)
-            await self.poll(on_recovery)
+            is_due = self.taint is not None or count % _WRITE_EVERY_POLLS == 0
+            if is_due or not await self._workers.run(lambda: all(map(_has_ample_room, self._directories))):
+                await self.poll(on_recovery)
 
     async def poll(self, on_recovery: Callable[[], None] = lambda: None) -> None:
-        """Polls once."""
+        """Polls once, with test files."""
         is_last = self.taint is not None and self._good_polls + 1 == _POLLS_TO_RECOVER
         try:
             await self._workers.run(partial(self._check, files=_FILES if self.taint is None else _FILES_TO_RECOVER))
@@ -105,3 +112,12 @@ class DiskWatch:
         if taint != self.taint:
             self.taint = taint
             self._on_change()
+
+
+def _has_ample_room(directory: Path) -> bool:
+    try:
+        space = os.statvfs(directory)
+    except OSError:
+        return False
+    has_inodes = space.f_favail >= _AMPLE_INODES or space.f_files == 0  # btrfs does not count them
+    return has_inodes and space.f_bavail * space.f_frsize >= _AMPLE_BYTES and os.access(directory, os.W_OK)
