@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import ctypes
+import fcntl
 import os
 import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -112,3 +115,23 @@ async def test_lock_that_is_a_link_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(StartFailed, match="Too many levels of symbolic links"):
         await locks.hold_for_life(tmp_path / "lock", on_wait=lambda: None)
     assert not (tmp_path / "elsewhere").exists()
+
+
+@pytest.mark.parametrize(("has_inotify", "attempts", "delay_s"), [(True, 6, 0.01), (False, 600, 0.05)])
+async def test_standby_rests_until_the_lock_is_free(tmp_path, virtual_time, monkeypatch, has_inotify, attempts, delay_s):
+    active = await locks.hold_for_life(tmp_path / "lock", on_wait=lambda: None)
+    monkeypatch.setattr(fcntl, "flock", flock := Mock(wraps=fcntl.flock))
+    if not has_inotify:  # Other programs have used up fs.inotify.max_user_instances.
+        monkeypatch.setattr(ctypes, "CDLL", lambda _: Mock(inotify_init1=lambda _: -1))
+    taking = asyncio.create_task(locks.hold_for_life(tmp_path / "lock", on_wait=lambda: None))
+    await virtual_time.advance(1)
+    (tmp_path / "lock").read_bytes()  # as when another standby exits
+    await virtual_time.advance(59.05)
+    flock.reset_mock()
+    await virtual_time.advance(60)
+    assert (flock.call_count, taking.done()) == (attempts, False)
+
+    os.close(active)
+    os.close(await taking)
+
+    assert virtual_time.since(120.05) == delay_s

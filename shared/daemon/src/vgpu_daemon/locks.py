@@ -8,16 +8,20 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 
+from vgpu_daemon.kernel import inotify
 from vgpu_daemon.run import StartFailed
+from vgpu_daemon.waiting import is_set_within
 
-_RETRY_S = 0.1
+_RETRY_S = 0.1  # on a node that has no inotify watch left
+# The kernel reports that a file was closed before it releases the lock. So each report is followed by attempts with a backoff.
+_FIRST_PAUSE_S, _LONGEST_PAUSE_S = 0.01, 10.0
 
 
 async def hold_for_life(path: Path, *, on_wait: Callable[[], None]) -> int:
     """Takes an exclusive flock on `path` (made if missing, mode 0600) and returns its descriptor, which must stay open.
 
-    While another process holds the lock, calls `on_wait` once and retries ten times a second. The kernel releases the lock when
-    its holder exits for any reason.
+    While another process holds the lock, calls `on_wait` once and sleeps until the file is closed. The kernel closes it when its
+    holder exits for any reason.
 
     Raises:
         StartFailed: the file cannot be made or opened.
@@ -27,7 +31,9 @@ async def hold_for_life(path: Path, *, on_wait: Callable[[], None]) -> int:
     except OSError as exc:
         raise StartFailed(f"cannot open lock {path}: {exc.strerror}") from exc
     try:
-        await _lock(fd, on_wait)
+        if not _try_lock(fd):
+            on_wait()
+            await _wait_for_lock(fd, path)
     except BaseException:
         os.close(fd)
         raise
@@ -49,15 +55,22 @@ async def hold_unless_stopped(path: Path, stop: asyncio.Event, *, on_wait: Calla
     return None if taking.cancelled() else taking.result()
 
 
-async def _lock(fd: int, on_wait: Callable[[], None]) -> None:
-    has_waited = False
-    while True:
-        try:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            if not has_waited:
-                has_waited = True
-                on_wait()
-            await asyncio.sleep(_RETRY_S)
-        else:
-            return
+def _try_lock(fd: int) -> bool:
+    try:
+        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
+
+
+async def _wait_for_lock(fd: int, path: Path) -> None:
+    """Takes the lock once it is free. A blocking flock on a thread would be shorter, but cannot be cancelled."""
+    closed, pause_s = asyncio.Event(), _FIRST_PAUSE_S
+    with inotify.watching(inotify.IN_CLOSE, on_event=closed.set) as watch:
+        is_watching = watch(path)
+        while not _try_lock(fd):
+            if await is_set_within(closed, pause_s if is_watching else _RETRY_S):
+                closed.clear()
+                pause_s = _FIRST_PAUSE_S
+                await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)

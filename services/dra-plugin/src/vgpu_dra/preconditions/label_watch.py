@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import ctypes
-import os
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
-from pathlib import PurePath
+from contextlib import suppress
 
 import structlog
 
 from vgpu_daemon.faults import Fault
+from vgpu_daemon.kernel import inotify
 from vgpu_daemon.waiting import is_set_within
 from vgpu_daemon.workers import Workers
 from vgpu_dra.preconditions.labels import TenantLabels
@@ -21,7 +18,6 @@ _log = structlog.get_logger()
 
 _POLL_S = 60.0
 _REPEAT_S = 1.0  # restorecon may still be working in directories that are not watched
-_IN_ATTRIB = 0x4  # include/uapi/linux/inotify.h
 
 
 async def serve(labels: TenantLabels, workers: Workers) -> None:
@@ -36,7 +32,7 @@ async def serve(labels: TenantLabels, workers: Workers) -> None:
 
 async def _keep(labels: TenantLabels, workers: Workers) -> None:
     fault, changed = Fault(), asyncio.Event()
-    with _inotify(on_event=changed.set) as watch:
+    with inotify.watching(inotify.IN_ATTRIB, on_event=changed.set) as watch:
         while True:
             changed.clear()
             is_watching = min(map(watch, labels.directories))  # each time, because a directory may have been recreated
@@ -53,25 +49,3 @@ def _restore(labels: TenantLabels, fault: Fault) -> int:
     elif fault.begins(str(first := next(iter(relabeling.errors)))):
         _log.warning("SELinux label not set", path=str(first), reason=relabeling.errors[first].strerror)
     return relabeling.changed
-
-
-@contextmanager
-def _inotify(*, on_event: Callable[[], None]) -> Iterator[Callable[[PurePath], bool]]:
-    """Yields a function that watches the attributes of a directory's entries. It returns False if the node has no watch left."""
-    libc, loop = ctypes.CDLL(None), asyncio.get_running_loop()
-    fd = libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
-    if fd < 0:
-        yield lambda _: False
-        return
-
-    def report() -> None:
-        with suppress(BlockingIOError):
-            os.read(fd, 1 << 16)
-        on_event()
-
-    loop.add_reader(fd, report)
-    try:
-        yield lambda directory: libc.inotify_add_watch(fd, os.fsencode(directory), _IN_ATTRIB) >= 0
-    finally:
-        loop.remove_reader(fd)
-        os.close(fd)
