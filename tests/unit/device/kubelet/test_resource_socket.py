@@ -62,3 +62,19 @@ async def test_socket_that_kubelet_removes_immediately_is_recreated(short_dir: P
             await kubelet.has_healthy(GPU, 1)
             serving.cancel()
     assert removed
+
+
+@pytest.mark.parametrize("outage_s", [pytest.param(0.1, id="control"), 45.1, 200.1])
+async def test_resource_is_registered_within_a_second_of_kubelets_return(short_dir, virtual_time, outage_s) -> None:
+    async with asyncio.TaskGroup() as running:
+        async with DeviceManager(short_dir).running() as kubelet:
+            serving = running.create_task(_with_one_gpu(kubelet).serve())
+            await kubelet.has_healthy(GPU, 1)
+        await virtual_time.advance(outage_s)
+
+        async with DeviceManager(short_dir).running() as kubelet:
+            back_s = virtual_time.now_s
+            await kubelet.has_healthy(GPU, 1)
+
+            assert virtual_time.since(back_s) == 0.4
+            serving.cancel()
