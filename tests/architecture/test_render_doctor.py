@@ -34,7 +34,7 @@ FULL = "overlays/production library-set old-names device-plugin mps gpu-hotplug 
 RESOURCES = (
     "clusterrolebindings clusterroles configmaps cronjobs daemonsets deployments deviceclasses endpointslices events "
     "mutatingwebhookconfigurations pods resourceclaims resourceslices serviceaccounts services validatingadmissionpolicies "
-    "validatingadmissionpolicybindings validatingwebhookconfigurations"
+    "validatingadmissionpolicybindings validatingwebhookconfigurations devicetaintrules resourcequotas"
 )
 
 

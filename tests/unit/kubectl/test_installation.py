@@ -150,7 +150,7 @@ def test_selftest_fails_if_dra_plugin_is_installed_but_does_not_run(terminal: Te
 
 
 def test_doctor_fails_without_an_installation(terminal: Terminal) -> None:
-    terminal.objects |= {"pods": [], "deviceclasses": []}
+    terminal.objects |= {"pods": [], "daemonsets": [], "deviceclasses": []}
 
     shown = terminal.type("doctor")
 

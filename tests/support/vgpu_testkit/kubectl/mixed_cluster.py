@@ -111,7 +111,7 @@ class MixedCluster(Terminal):
 
     def __init__(self, folder: Path) -> None:
         super().__init__(folder)
-        kinds = "clusterroles configmaps cronjobs daemonsets deployments endpointslices events services"
+        kinds = "clusterroles configmaps cronjobs daemonsets deployments endpointslices events resourcequotas services"
         self.objects |= {
             kind: [] for kind in (*kinds.split(), "mutatingwebhookconfigurations", "validatingwebhookconfigurations")
         }

@@ -22,7 +22,7 @@ def healthy(terminal: Terminal) -> Terminal:
     terminal.objects["deviceclasses"] = [{"metadata": {"name": f"{kind}-manager"}, "spec": {}} for kind in ("gpu", "mig", "vgpu")]
     terminal.objects["nodes"] = [{"metadata": {"name": "node-a", "labels": LABEL}}]
     terminal.objects["pods"] = [our_pod("dra-plugin", node="node-a", port=9401), our_pod("monitor", node="node-a", port=9405)]
-    terminal.objects["events"] = []
+    terminal.objects |= {"events": [], "resourcequotas": []}
     terminal.answers[program.proxied("dra-plugin", 9401, "metrics")] = dra_metrics()
     names = [f"vgpu-manager-{name}" for name in ("claim-protection", "events", "requests", "slices")]
     terminal.answers[POLICIES] = {"items": [{"metadata": {"name": name}} for name in names]}
@@ -156,6 +156,7 @@ def test_a_user_of_one_namespace_learns_what_was_not_checked(healthy: Terminal) 
 
     assert found == [
         "note: device classes were not checked, because you lack permission to list them",
+        "note: unused claims were not checked, because you lack permission to list all pods, resourceslices",
         "note: vgpu-manager pods were not checked, because you lack permission to list them",
     ]
 

@@ -205,7 +205,7 @@ def _fault(api: Api, path: str) -> str | None:
         status, body = api.ask(path, timeout_s=_QUERY_TIMEOUT_S)
     except ApiFailed as failure:
         return str(failure)
-    if status == 200:
+    if status in (200, 403):  # a missing permission says nothing about the container
         return None
     text = body.decode(errors="replace").strip()
     try:

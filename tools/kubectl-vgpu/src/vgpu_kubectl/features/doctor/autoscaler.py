@@ -10,7 +10,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.optional_apis import KARPENTER
 from vgpu_kube.scheduling.nodes import has_startup_taint
-from vgpu_kubectl.features.doctor.finding import Finding
+from vgpu_kubectl.features.doctor.finding import Finding, note
 from vgpu_kubectl.features.doctor.gpu_requests import is_served
 from vgpu_kubectl.features.doctor.nodes import read_node_warnings
 from vgpu_kubectl.features.doctor.policy import autoscaler_checks, node_checks, workload_checks
@@ -94,7 +94,9 @@ def _examine_false_room(api: Api, installation: Installation, pools: Sequence[Do
         return
     slices = api.in_full().list_all("resourceslices", **on_node(only))
     if gpus := karpenter.find_false_room(slices, find_taint_rules(api) or (), pool_by_open_node):
-        yield from karpenter.check_false_room(gpus, has_dra=karpenter.reads_claims(api.list_everywhere("deployments")))
+        has_dra = karpenter.reads_claims(api.list_everywhere("deployments"))
+        for finding in karpenter.check_false_room(gpus, has_dra=has_dra):
+            yield note(finding.said, finding.advice) if has_dra is None and "deployments" in api.hidden else finding
 
 
 def _read_nodes(api: Api, only: str) -> Iterable[Document]:

@@ -8,9 +8,9 @@ from functools import partial
 
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.advice.unconverted import WITHOUT_SHARE
-from vgpu_kubectl.features.doctor import enforcement, holds, nodes, other_stacks
+from vgpu_kubectl.features.doctor import enforcement, holds, nodes, other_stacks, rollouts
 from vgpu_kubectl.features.doctor.autoscaler import examine_autoscaling, examine_karpenter
-from vgpu_kubectl.features.doctor.finding import Finding, Verdict, good, note, wrong
+from vgpu_kubectl.features.doctor.finding import ASK_ADMINISTRATOR, Finding, Verdict, good, note, unchecked, wrong
 from vgpu_kubectl.features.doctor.gpu_requests import examine_pending, examine_queueing_tools
 from vgpu_kubectl.features.doctor.policy import (
     autoscaler_checks,
@@ -25,6 +25,7 @@ from vgpu_kubectl.features.doctor.policy import (
 from vgpu_kubectl.features.doctor.policy.allocation_checks import UnusableClaimFinder
 from vgpu_kubectl.features.doctor.policy.lost_claims import LostClaimFinder
 from vgpu_kubectl.features.doctor.policy.neighbors import gpu_stacks
+from vgpu_kubectl.features.doctor.policy.neighbors.headroom import Headroom
 from vgpu_kubectl.features.doctor.policy.queue_checks import QueueLoad
 from vgpu_kubectl.features.doctor.policy.request_checks import PendingRequests
 from vgpu_kubectl.features.doctor.policy.restore_checks import OrphanFinder
@@ -41,7 +42,6 @@ from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
 from vgpu_state import driver
 
-_ASK_ADMINISTRATOR = "ask an administrator to run this command"
 _NOT_INSTALLED = wrong(
     "neither dra-plugin nor device-plugin is installed, so this driver serves no GPU",
     f"see docs/operate/setup.md; {WITHOUT_SHARE}",
@@ -55,9 +55,10 @@ def examine_cluster(api: Api, installation: Installation | None = None) -> Itera
     version = str(api.get("/version").get("gitVersion"))
     classes = _class_names(api)
     has_dra = bool(installation and "dra-plugin" in installation.services) or "vgpu-manager" in (classes or ())
-    yield cluster_checks.check_release(version) if has_dra else good(f"Kubernetes is {version}")
+    release = cluster_checks.check_release(version) if has_dra or classes is None else good(f"Kubernetes is {version}")
+    yield note(release.said, release.advice) if release.verdict is Verdict.WRONG and not has_dra else release
     if classes is None:
-        yield _unchecked("device classes")
+        yield unchecked("device classes")
     elif has_dra:
         yield from _examine_classes(api, classes)
     if has_dra:
@@ -65,11 +66,14 @@ def examine_cluster(api: Api, installation: Installation | None = None) -> Itera
         yield from _examine_sharing(api)
         yield from examine_queueing_tools(api)
     # After an uninstall, claims can still hold GPUs.
-    claims = _examine_claims(api, version, installation)
+    headroom = Headroom()
+    claims = _examine_claims(api, version, installation, headroom.note_pods(list_pods(api, installation)))
     yield from (finding for finding in claims if has_dra or classes is None or finding.verdict is Verdict.WRONG)
     if installation:
         yield from workload_checks.check_daemon_sets(installation)
         yield from _if_allowed("ConfigMaps", lambda: _examine_plugins(api, installation, has_dra=has_dra))
+        yield from rollouts.examine_hooks(api, installation)
+        yield from rollouts.examine_headroom(api, installation, headroom)
         yield from _if_allowed("RBAC objects and RuntimeClasses", lambda: _examine_dependencies(api, installation))
         yield from _if_allowed("the webhook's objects", lambda: _examine_webhook(api, installation, has_dra=has_dra))
         yield from _if_allowed(
@@ -81,10 +85,10 @@ def examine_nodes(api: Api, only: str = "", installation: Installation | None = 
     """Yields the findings about all nodes, or about the node named in `only`."""
     reports: dict[str, enforcement_checks.NodeReport] = {}
     if installation is None:
-        yield _unchecked(
-            "vgpu-manager pods", f"{_ASK_ADMINISTRATOR}; if you can list them in their namespace, set {VARIABLE} to it"
+        yield unchecked(
+            "vgpu-manager pods", f"{ASK_ADMINISTRATOR}; if you can list them in their namespace, set {VARIABLE} to it"
         )
-    elif installation.daemon_sets == () and not installation.pods:
+    elif not installation.services and (installation.daemon_sets == () or not only):
         yield from (_NOT_INSTALLED,) if only else ()
     else:
         yield from _if_allowed("nodes", lambda: nodes.examine_coverage(api, installation, only))
@@ -99,6 +103,7 @@ def examine_nodes(api: Api, only: str = "", installation: Installation | None = 
         yield from enforcement_checks.check_unpublished(reports)
         if only:
             yield from enforcement_checks.check_disabled_kernel_limits(reports)
+            yield from rollouts.examine_node_headroom(api, installation, only)
         if "dra-plugin" in installation.services:
             with suppress(Forbidden):  # the check of the GPUs reports the missing permission
                 obstacles = {node: report.mig_obstacle for node, report in reports.items() if report.mig_obstacle}
@@ -134,6 +139,8 @@ def _examine_sharing(api: Api) -> Iterator[Finding]:
     yield from cluster_checks.check_sharing(api.list_everywhere("resourceslices"))
     if quotas := cluster_checks.find_escaped_quotas(api.in_full().list_everywhere("resourcequotas")):
         yield from cluster_checks.check_escaped_quotas(quotas, api.list_everywhere("namespaces"))
+    if api.hidden & {"resourcequotas", "namespaces"}:
+        yield unchecked("the ResourceQuotas and budgets of all namespaces")
 
 
 def _examine_policies(api: Api, installation: Installation | None) -> Iterator[Finding]:
@@ -150,14 +157,14 @@ def _examine_policies(api: Api, installation: Installation | None) -> Iterator[F
     yield from [finding for finding in findings if finding.verdict is Verdict.WRONG] or findings
 
 
-def _examine_claims(api: Api, version: str, installation: Installation | None) -> Iterator[Finding]:
+def _examine_claims(api: Api, version: str, installation: Installation | None, pods: Iterable[Document]) -> Iterator[Finding]:
     """Checks claims, pending requests and second schedulers. It streams claims and pods once, and retains few of them."""
     our_claims: set[str] = set()
     of_second_schedulers: list[Document] = []
     now, served = api.now(), node_checks.nodes_with("dra-plugin", installation.pods) if installation else None
     second_holders = other_stacks.new_second_holder_finder(api, installation)
     lost, queue, pending = LostClaimFinder(), QueueLoad(now.timestamp()), PendingRequests()
-    pods = lost.note_pods(queue.note_pods(_note_second_schedulers(list_pods(api, installation), of_second_schedulers)))
+    pods = lost.note_pods(queue.note_pods(_note_second_schedulers(pods, of_second_schedulers)))
     allocations = UnusableClaimFinder(
         pending.note_pods(pods), api.list_everywhere("resourceslices"), served, now=now, find_pod=partial(_find_pod, api)
     )
@@ -182,6 +189,10 @@ def _examine_claims(api: Api, version: str, installation: Installation | None) -
 
     findings = [*cluster_checks.check_claims(read_claims(), now=now), *allocations.findings(), *leftovers.findings()]
     findings += [*second_holders.findings(), *reservation_checks.check_finalizers(unprotected), *_examine_lost_claims(api, lost)]
+    if hidden := ", ".join(sorted(api.hidden & {"pods", "resourceclaims", "resourceslices"})):
+        findings.append(
+            note(f"unused claims were not checked, because you lack permission to list all {hidden}", ASK_ADMINISTRATOR)
+        )
     yield from [finding for finding in findings if finding.verdict is not Verdict.GOOD] or findings
     yield from examine_pending(api, pending)
     yield from queue.findings(version)
@@ -190,7 +201,7 @@ def _examine_claims(api: Api, version: str, installation: Installation | None) -
         schedulers, scheduler_checks.group_pods(of_second_schedulers, our_claims), version
     )
     if "deployments" in api.hidden:
-        yield _unchecked("the Deployments of second schedulers")
+        yield unchecked("the Deployments of second schedulers")
 
 
 def _find_pod(api: Api, namespace: str, name: str) -> Document | None:
@@ -226,7 +237,9 @@ def _examine_plugins(api: Api, installation: Installation, *, has_dra: bool) -> 
     services, namespace = installation.services, installation.namespace
     if services & PLUGINS:
         yield good(f"vgpu-manager is installed in the namespace {namespace}")
-    elif not has_dra:
+    if installation.daemon_sets is None:  # one may exist without pods
+        return
+    if not (has_dra or services & PLUGINS):
         yield _NOT_INSTALLED
         return
     advice = f"{REINSTALL}; if you removed it on purpose, also delete its"
@@ -269,11 +282,7 @@ def _if_allowed(what: str, check: Callable[[], Iterable[Finding]]) -> Iterator[F
     try:
         yield from check()
     except Forbidden:
-        yield _unchecked(what)
-
-
-def _unchecked(what: str, advice: str = _ASK_ADMINISTRATOR) -> Finding:
-    return note(f"{what} were not checked, because you lack permission to list them", advice)
+        yield unchecked(what)
 
 
 def _names(documents: Iterable[Document]) -> set[str]:

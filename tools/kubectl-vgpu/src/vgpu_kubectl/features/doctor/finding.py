@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+ASK_ADMINISTRATOR = "ask an administrator to run this command"
+
 
 class Verdict(StrEnum):
     """The severity of a finding. NOTE means that no action is required, or that the user lacks permission for the check."""
@@ -33,6 +35,10 @@ def note(said: str, advice: str = "") -> Finding:
 
 def wrong(said: str, advice: str) -> Finding:
     return Finding(verdict=Verdict.WRONG, said=said, advice=advice)
+
+
+def unchecked(what: str, advice: str = ASK_ADMINISTRATOR) -> Finding:
+    return note(f"{what} were not checked, because you lack permission to list them", advice)
 
 
 def join_names(names: list[str], *, most: int = 5) -> str:

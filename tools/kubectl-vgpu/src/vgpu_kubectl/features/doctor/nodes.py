@@ -10,7 +10,7 @@ from itertools import starmap
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.advice import removed_plugins
-from vgpu_kubectl.features.doctor.finding import Finding, Verdict, join_names, note, wrong
+from vgpu_kubectl.features.doctor.finding import Finding, Verdict, join_names, note, unchecked, wrong
 from vgpu_kubectl.features.doctor.policy import (
     autoscaler_checks,
     dynamic_mig_checks,
@@ -23,7 +23,7 @@ from vgpu_kubectl.features.doctor.policy import (
     workload_checks,
 )
 from vgpu_kubectl.features.doctor.policy.neighbors import gpu_stacks
-from vgpu_kubectl.features.installation.readiness import read_pod_faults
+from vgpu_kubectl.features.installation.readiness import read_pod_faults, read_start_failures
 from vgpu_kubectl.features.installation.reading import on_node, read_installation
 from vgpu_kubectl.model.cluster import DevicePluginNode, Gpu, read_cluster
 from vgpu_kubectl.model.devices.taint_rules import with_taint_rules
@@ -71,7 +71,9 @@ def examine_pods(api: Api, installation: Installation) -> Iterator[Finding]:
     unready = {name: pod for name, pod in unready.items() if pod["spec"].get("nodeName") not in unreachable}
     rolling = [name for name, pod in unready.items() if workload_checks.is_in_rollout(pod, ready, now=api.now())]
     if rolling:
-        yield note(f"these pods are starting or terminating beside a ready one: {join_names(rolling)}")
+        failures = read_start_failures(api, (unready[name] for name in rolling))
+        names = [f"{name} ({failures[name]})" if name in failures else name for name in rolling]
+        yield note(f"these pods are starting or terminating beside a ready one: {join_names(names)}")
     if installation.pods:
         yield from node_checks.check_readiness(
             read_pod_faults(api, {name: pod for name, pod in unready.items() if name not in rolling})
@@ -87,16 +89,23 @@ def examine_gpus(api: Api, installation: Installation, only: str) -> Iterator[Fi
     """Checks that each node publishes or advertises healthy GPUs. Where both plugins run, one of them may have all GPUs."""
     services = node_checks.services_by_node(pod for pod in installation.pods if pod["spec"].get("nodeName"))
     with_dra, with_plugin = ({node for node in services if name in services[node]} for name in ("dra-plugin", "device-plugin"))
-    gpus = with_taint_rules(read_cluster(_slices(api, only), ()), find_taint_rules(api)).gpus if with_dra else ()
+    rules = find_taint_rules(api) if with_dra else []
+    gpus = with_taint_rules(read_cluster(_slices(api, only), ()), rules).gpus if with_dra else ()
     stopped = _find_stopped_plugins(api, [gpu for gpu in gpus if gpu.node not in with_plugin], only)
-    yield from node_checks.check_gpus(gpus, with_dra - with_plugin, stopped)
+    # A pod that has not started has no log, and `examine_pods` reports it.
+    started = node_checks.services_by_node(pod for pod in installation.pods if fields.phase(pod) != "Pending")
+    publishing = {node for node in with_dra - with_plugin if "dra-plugin" in started.get(node, ())}
+    for finding in node_checks.check_gpus(gpus, publishing, stopped):
+        yield unchecked("DeviceTaintRules") if rules is None and finding.verdict is Verdict.GOOD else finding
     yield from starmap(wrong, removed_plugins.explain(stopped, hidden=api.hidden, flags=api.kubectl_flags))
     if without_pod := {gpu.node for gpu in gpus} - with_dra:
         yield from restore_checks.check_missing_nodes(without_pod - {node["metadata"]["name"] for node in api.list_all("nodes")})
     serving = {"dra-plugin": {gpu.node for gpu in gpus}}
     if with_plugin:
         nodes = [api.get(f"/api/v1/nodes/{only}")] if only else api.list_all("nodes")
-        by_node = {name: advertised(node) for node in nodes if (name := node["metadata"]["name"]) in with_plugin}
+        by_node = {
+            name: advertised(node) for node in nodes if "device-plugin" in started.get(name := node["metadata"]["name"], ())
+        }
         by_node |= api.run_concurrently(
             lambda node: _without_stale_resources(api, installation, node, by_node[node]), by_node, within_s=2 * _TIMEOUT_S
         )
