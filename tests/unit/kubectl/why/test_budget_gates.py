@@ -33,7 +33,7 @@ def test_top_charges_neither_gated_nor_released_pods(terminal: Terminal) -> None
 
     (budget,) = json.loads(terminal.type("top", "-o", "json").stdout)["budgets"]
 
-    assert (budget["taken"], budget["note"]) == ({"memory_bytes": 12 << 30, "cores_percent": 31}, "")
+    assert (budget["taken"], budget["note"]) == ({"memory_bytes": 12 << 30, "cores_percent": 31, "shares": 2}, "")
 
 
 def test_top_shows_an_upper_bound_without_permission_to_list_pods(terminal: Terminal) -> None:
@@ -59,4 +59,4 @@ def test_top_does_not_charge_a_generated_claim_that_was_restored_without_its_own
 
     (budget,) = json.loads(terminal.type("top", "-o", "json").stdout)["budgets"]
 
-    assert budget["taken"] == {"memory_bytes": 12 << 30, "cores_percent": 31}
+    assert budget["taken"] == {"memory_bytes": 12 << 30, "cores_percent": 31, "shares": 2}

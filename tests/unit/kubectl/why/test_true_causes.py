@@ -103,7 +103,7 @@ def test_tenant_gets_the_size_of_a_device_from_its_claim(tenant, device, usage, 
 
 
 @pytest.mark.parametrize(
-    ("held_gib", "shown", "fitting"), [(40, "40Gi", "10Gi"), (40.05, "40Gi", "9Gi"), (39.55, "39.5Gi", "10Gi")]
+    ("held_gib", "shown", "fitting"), [(40, "40Gi", "10Gi"), (40.05, "41011Mi", "9Gi"), (39.55, "40499Mi", "10Gi")]
 )
 def test_figures_of_the_denial_apply_while_the_size_of_a_gpu_is_unknown(tenant, held_gib, shown, fitting):
     tenant.set_budget(memory="50Gi")

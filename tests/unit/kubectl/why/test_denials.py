@@ -1,0 +1,20 @@
+"""The plugin reads a budget's denial as this release writes it, and as earlier ones did."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_kubectl.features.why.tenant.denials import parse_figures
+
+
+@pytest.mark.parametrize("sizes", [("16Gi", "7680Mi", "10Gi", "8704Mi"), ("16 GiB", "7.5 GiB", "10 GiB", "8.5 GiB")])
+def test_figures_are_read_in_either_unit(sizes: tuple[str, ...]) -> None:
+    limit, used, requested, free = sizes
+
+    (figures,) = parse_figures(
+        f"namespace lab is limited to {limit} of GPU memory; its claims have {used} (web-1 {used}), and this one requests "
+        f"{requested}; delete one, or request at most {free}"
+    )
+
+    assert (figures.limit, figures.used, figures.requested, figures.free) == (16 << 30, 7680 << 20, 10 << 30, 8704 << 20)
+    assert figures.claims == {"web-1": 7680 << 20}
