@@ -4,7 +4,10 @@ import json
 import re
 
 import pytest
+from rich.console import Console
 
+from vgpu_kubectl.output.tables import new_table
+from vgpu_kubectl.output.terminal.printing import print_all
 from vgpu_testkit.kubectl.recommending import GIB, Shares
 
 NODE = "gke-production-europe-gpu-pool-a100-5f3c9d1e-x7k2"
@@ -100,7 +103,20 @@ def test_narrow_terminal_shows_the_same_words_as_a_pipe(terminal, words):
 
 
 def test_watch_omits_whole_rows_that_do_not_fit_and_says_so(terminal):
-    _, row, last = terminal.show("top", "pods", "--watch", columns=80, rows=9)
+    _, row, last = terminal.show("top", "pods", "--watch", columns=80, rows=10)
 
     assert cells(row)[-1] == PODS[0]
     assert last == "(1 more without --watch)"
+
+
+def test_edge_of_the_terminal_splits_no_number_at_any_width():
+    table = new_table("NODE", "USED", "POD", "TOTAL")
+    table.add_row(NODE, "48.8", PODS[0], "79.6 GiB")
+
+    for width in range(10, 120):
+        console = Console(width=width, height=24, force_terminal=True, color_system=None)
+        with console.capture() as captured:
+            print_all(console, [table])
+        screen = "\n".join(re.findall(f".{{1,{width}}}", captured.get()))
+
+        assert re.findall(r"\d+\.\d(?: GiB)?", screen) == ["48.8", "79.6 GiB"], width

@@ -25,6 +25,8 @@ _USED, _ALLOCATED, _FREE, _UNAVAILABLE = "█", "▒", "·", "×"
 _AMOUNTS = ("MEMORY", "USED", "ALLOC", "TOTAL", "COMPUTE", "USED", "ALLOC")
 _NUMBERS = ("USED", "PEAK", "ALLOC", "TOTAL", "BUDGET", "GPUS", "LARGEST FREE SHARE")
 _MAX_PODS = 4
+_GAP = "  "
+_WIDEST_AMOUNT = 20
 _NO_LIMIT = "-"
 _OVERSUBSCRIBED = "*"
 
@@ -151,7 +153,10 @@ class _PlainTable(Table):
     """
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> Iterator[Segment]:
-        header, *rows = ("  ".join(cells).rstrip() for cells in zip(*map(_aligned, self.columns), strict=True))
+        columns = [_aligned(column) for column in self.columns]
+        if console.is_terminal:
+            columns = list(_past_edges(columns, console.width))
+        header, *rows = (_GAP.join(cells).rstrip() for cells in zip(*columns, strict=True))
         yield Segment(f"{header}\n", Style(bold=True))
         for line in (*rows, *str(self.caption or "").splitlines()):
             yield Segment(f"{line}\n")
@@ -162,6 +167,19 @@ def _aligned(column: Column) -> list[str]:
     cells = [str(cell) for cell in (column.header, *column.cells)]
     width, pad = max(map(cell_len, cells)), str.rjust if column.justify == "right" else str.ljust
     return [pad(cell, len(cell) + width - cell_len(cell)) for cell in cells]
+
+
+def _past_edges(columns: Sequence[list[str]], screen_width: int) -> Iterator[list[str]]:
+    """Indents each column that the terminal's edge would split, so that it starts the next row of the screen.
+
+    A long last column has a list or a sentence, and stays.
+    """
+    position = 0
+    for cells in columns:
+        width, room = cell_len(cells[0]), -position % screen_width
+        indent = room if room < width <= (_WIDEST_AMOUNT if cells is columns[-1] else screen_width) else 0
+        yield [" " * indent + cell for cell in cells]
+        position += indent + width + len(_GAP)
 
 
 def _without_amount(holder: GpuHolder) -> str:
