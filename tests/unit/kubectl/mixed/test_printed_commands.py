@@ -40,6 +40,7 @@ def without_monitor_in_helm_release(terminal: Terminal) -> None:
     mixed.objects["pods"] = [our_pod("dra-plugin", node="node-a", port=9401)]
     del mixed.objects["daemonsets"][1]
     mixed.objects["daemonsets"][0]["metadata"]["annotations"] = {"meta.helm.sh/release-name": "vgpu"}
+    mixed.objects["daemonsets"][0]["metadata"]["labels"]["helm.sh/chart"] = "vgpu-0.8.0"
 
 
 def without_pods(terminal: Terminal) -> None:

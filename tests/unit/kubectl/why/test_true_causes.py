@@ -296,6 +296,7 @@ def test_three_bullets_start_with_the_cause_and_the_document_has_the_rest(tenant
         answer = why(Namespace(pod="crashing"), api)
 
     assert answer.shown == [
+        Mentions("container main: share 8Gi, usage unknown"),
         "* Kubernetes reports: VgpuStartRefused: it has CAP_SYS_ADMIN",
         "* container main is waiting: CrashLoopBackOff",
         "* container main exited with code 2",

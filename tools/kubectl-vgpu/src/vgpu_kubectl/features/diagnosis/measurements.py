@@ -39,7 +39,7 @@ class Measurement:
             yield f"container {container.name}: {_describe_share(share)}"
         if not self.shares and container.share:
             size = format_quantity(container.share.limit_bytes)
-            yield f"container {container.name}: share {size}, usage unknown; `kubectl vgpu top pods` gives the reason"
+            yield f"container {container.name}: share {size}, usage unknown: docs/use/kubectl-vgpu.md#your-own-usage"
         if age := _age_of_recent_exit(container):
             end = container.termination
             reason = f" ({end['reason']})" if end.get("reason") else ""
