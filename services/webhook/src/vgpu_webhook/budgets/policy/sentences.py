@@ -14,7 +14,7 @@ from vgpu_kube.share_size import MIN_MEMORY_BYTES
 _MOST_NAMED = 3
 _OF_EXTENSION = (
     "this claim is an extension, so these amounts are added to the container's size; "
-    "`kubectl vgpu resize --dry-run=server` names the total that fits"
+    "`kubectl vgpu resize POD --dry-run=server` names the total that fits"
 )
 
 
