@@ -57,6 +57,7 @@ plugin: $(DEMO_VENV)/.ready  ## kubectl vgpu as one file for your PATH, build/ku
 	  -r tools/kubectl-vgpu/requirements.lock
 	@[ -d build/plugin/cel_expr_python ] || echo "The plugin lacks the CEL library, which has no wheel for this Python: docs/use/why.md#selectors"
 	cp -r tools/kubectl-vgpu/src/vgpu_kubectl shared/kube/src/vgpu_kube shared/state/src/vgpu_state build/plugin
+	deploy/set_docs_url.sh build/plugin/vgpu_kubectl
 	cp tools/kubectl-vgpu/start.py build/plugin/__main__.py
 	@# Only the CEL modules in use stay native. Where they do not load, the plugin runs without them: docs/use/why.md#selectors.
 	find build/plugin -name '*.so' $(foreach name,cel ext_bindings ext_optional ext_strings,! -name '$(name).*') -delete

@@ -18,6 +18,7 @@ pack_chart() ( # FOLDER VERSION IMAGE_TAG LIBRARY [REGISTRY]
   cp -r "$deploy/helm/vgpu/." "$chart"
   sed -i -E -e "s|$default_library|$4|" -e "s|^(  (manager.nvidia.com/image-)?registry): \"\"|\1: \"${5:-}\"|" \
     "$chart/"{values,Chart}.yaml
+  "$deploy/set_docs_url.sh" "$chart"
   "$helm" package "$chart" --version "$2" --app-version "$3" --destination "$1"
 )
 

@@ -4,6 +4,7 @@
 #   krew.sh FOLDER PLUGIN VERSION
 #
 # RELEASE_URL is the address of the folder in which the archive will be published. Without it, krew needs --archive.
+# DOCS_URL is as for set_docs_url.sh.
 # Source: krew.sigs.k8s.io/docs/developer-guide/plugin-manifest.
 set -euo pipefail
 folder=$1 plugin=$2 version=$3
@@ -45,3 +46,4 @@ spec:
       sha256: "${checksum%% *}"
       bin: kubectl-vgpu
 EOF
+[ -z "${DOCS_URL:-}" ] || echo "  homepage: ${DOCS_URL%/}/README.md" >>"$folder/vgpu.yaml"

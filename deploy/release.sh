@@ -17,6 +17,7 @@
 # REGISTRY, the image is copied there and they name the copy, because upstream may delete an image that has lost its tag. No file
 # is written unless that image passes the validation of a node. From the environment:
 #
+#   DOCS_URL         where this version's source tree is published, for links to the manual
 #   LIBRARY_IMAGE    another image than the recorded one
 #   LIBRARY_DIGEST   another digest, sha256:...; a failed copy is then only a warning
 #   LIBRARY_VERIFY   false: do not verify upstream's signature, although cosign is installed
@@ -101,6 +102,7 @@ mkdir "$work/manifests"
 "$here/krew.sh" "$folder" "$plugin" "${version:-$tag}"
 cp -r "$here/kustomize" "$work/manifests/vgpu"
 "$here/set_version.sh" "$tag" "$work/manifests/vgpu"
+"$here/set_docs_url.sh" "$work/manifests/vgpu"
 # In the component, so that a user's own overlay gets the digest too.
 sed -i -e "/version: alias3}/{n;s|$default_library|$library|;b}" -e "s|$default_library|$original|" \
   "$work/manifests/vgpu/components/library-set/"{kustomization,image-aliases}.yaml
