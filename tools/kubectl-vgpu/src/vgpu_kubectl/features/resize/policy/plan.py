@@ -95,7 +95,7 @@ def plan_detach(target: Target, *, gpu: int | None) -> Plan:
     own = {share.gpu for share in target.shares if share.own != ZERO}
     attached = sorted({extension.gpu for extension in target.extensions if extension.gpu is not None} - own)
     if gpu in own:
-        raise Rejected(f"GPU {gpu} belongs to the pod's own claim and cannot be detached; use `kubectl vgpu resize --reset`")
+        raise Rejected(f"GPU {gpu} belongs to the pod's own claim and cannot be detached; use `kubectl vgpu resize POD --reset`")
     if not attached:
         raise Rejected(f"{target} has no attached GPU")
     gpu = _choose_gpu(target, gpu, attached)
