@@ -30,12 +30,21 @@ _PLAN = kinds.plan_trials(_SCOPE, timeout_s=120)
 _FAILED = "retry; if it fails again, do not use this build of the library: docs/operate/enforcement-library.md"
 _REDIRECTED = "all but the launch include this check's redirection of the library's files"
 _BUSY = "retry on an idle GPU; `nvidia-smi` shows its usage"
+_LEAST_FREE_BYTES = 2560 << 20  # the smaller limit, and room to exceed it
+
+
+def why_no_room(machine: Machine, jobs: OtherJobs) -> str | None:
+    """Returns a reason if the GPU would run out of memory before the library denies any."""
+    free_bytes = machine.gpu.allocatable_bytes - jobs.desktop_bytes
+    if machine.gpu.memory_bytes and free_bytes < _LEAST_FREE_BYTES:
+        return f"they need {mib(_LEAST_FREE_BYTES)}, and only {mib(free_bytes)} are free"
+    return None
 
 
 def check_limits(machine: Machine, library: bytes, jobs: OtherJobs | None = None) -> Iterator[Check]:
     """Yields each check as soon as its trials have finished. `jobs` watches the GPU meanwhile."""
     # The larger limit has room for two contexts of any size.
-    limit_bytes = 2 << 30 if 0 < machine.gpu.memory_bytes < 7 << 30 else 4 << 30
+    limit_bytes = 2 << 30 if 0 < machine.gpu.memory_bytes - (jobs.desktop_bytes if jobs else 0) < 7 << 30 else 4 << 30
     reported = set()
     for check in _judge_trials(_run(machine, library, "trials", limit_bytes, jobs), limit_bytes):
         if check.name not in reported:

@@ -1,4 +1,7 @@
-"""Detects other jobs on the GPU. It never compares PIDs, because NVML may report those of another namespace."""
+"""Detects other jobs on the GPU. A desktop is not a job.
+
+It never compares NVML's PIDs with the probe's, because they may be those of another namespace.
+"""
 
 from __future__ import annotations
 
@@ -6,14 +9,14 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from vgpu_gpus.nvml.use import UsageReader
+from vgpu_gpus.nvml.use import ProcessQuery, UsageReader
 from vgpu_gpus.use import ProcessUsage
 from vgpu_hardware_check.machine import Machine
 from vgpu_hardware_check.probe_process import Probe
 from vgpu_kubectl.features.selftest.policy.check import mib
 from vgpu_state.errors import NotReady
 
-_JOB_BYTES = 64 << 20  # less than a CUDA context, and more than an idle X server
+_JOB_BYTES = 64 << 20  # less than a CUDA context, and more than a compositor that NVML lists as a compute process
 _IDLE_BYTES = 256 << 20
 _RESERVE_BYTES = 1 << 30  # if NVML does not report the driver's reserve, it counts that as used
 _IDLE_PERCENT = 10
@@ -24,11 +27,15 @@ _POLL_S = 1.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Usage:
-    """The GPU's usage. `processes` is a count. NVML in a container may omit other containers' processes, but not their memory."""
+    """The GPU's usage. `processes` counts the jobs.
+
+    NVML in a container may omit other containers' processes, but not their memory.
+    """
 
     processes: int
     memory_bytes: int
     compute_percent: int
+    has_desktop: bool
 
 
 class _UsageUnknown(NotReady):
@@ -38,15 +45,18 @@ class _UsageUnknown(NotReady):
 class OtherJobs:
     """Calls `on_found` with a description of the first other job that it finds. That function may raise to stop the check.
 
-    The checks before and after the load raise NotReady if NVML cannot read the GPU.
+    The checks before and after the load raise NotReady if NVML cannot read the GPU. `desktop_bytes` is the memory in use
+    when the GPU was last idle, or 0 without a desktop.
     """
 
     def __init__(self, machine: Machine, on_found: Callable[[str], None]) -> None:
         self._machine, self._on_found = machine, on_found
         self._reader = UsageReader(machine.nvml)
+        self._query = ProcessQuery(machine.nvml)
         self._next_poll_s = 0.0
         self._had_surplus = False
         self.has_found = False
+        self.desktop_bytes = 0
 
     def check_before_load(self) -> None:
         """Checks that the GPU is idle. A GPU whose usage is unknown counts as busy."""
@@ -82,14 +92,22 @@ class OtherJobs:
 
     def _wait_until_idle(self) -> str | None:
         """Returns None as soon as the GPU is idle, or else a description of the usage that remains."""
-        idle_bytes = _IDLE_BYTES + (_RESERVE_BYTES if self._machine.gpu.reserved_bytes is None else 0)
         for _ in range(_SETTLE_POLLS):
             usage = self._read()
-            if not usage.processes and usage.memory_bytes <= idle_bytes and usage.compute_percent <= _IDLE_PERCENT:
+            if not usage.processes and usage.memory_bytes <= self._idle_bytes(usage) and usage.compute_percent <= _IDLE_PERCENT:
+                self.desktop_bytes = usage.memory_bytes if usage.has_desktop else 0
                 return None
             time.sleep(_SETTLE_POLL_S)
         processes = f"{usage.processes} visible {'process' if usage.processes == 1 else 'processes'}"
-        return f"{mib(usage.memory_bytes)}, {usage.compute_percent} % utilization, {processes}"
+        besides = " besides the desktop" if usage.has_desktop else ""
+        return f"{mib(usage.memory_bytes)}, {usage.compute_percent} % utilization, {processes}{besides}"
+
+    def _idle_bytes(self, usage: _Usage) -> int:
+        """Returns the memory that an idle GPU may have in use. Where NVML lists the host's desktop, it hides no job."""
+        gpu = self._machine.gpu
+        if usage.has_desktop:
+            return gpu.memory_bytes // 2
+        return _IDLE_BYTES + (_RESERVE_BYTES if gpu.reserved_bytes is None else 0)
 
     def _read(self) -> _Usage:
         """Reads the GPU's usage. In MIG mode, only the device that the probe uses counts."""
@@ -104,11 +122,14 @@ class OtherJobs:
             processes, used_bytes = gpu.processes, gpu.use.memory_used_bytes
         if processes is None and used_bytes is None:
             raise _UsageUnknown("NVML reports neither its processes nor its used memory")
-        jobs = list(filter(_is_job, processes or ()))
+        # A later graphics process counts as a job, because the library would take its memory for the probe's.
+        desktop = self._query.graphics_pids(chosen.uuid).intersection(self._machine.look.users) if processes else frozenset()
+        jobs = [process for process in processes or () if process.pid not in desktop and _is_job(process)]
         return _Usage(
             processes=len(jobs),
             memory_bytes=used_bytes or sum(job.memory_bytes or 0 for job in jobs),
             compute_percent=gpu.use.compute_used_percent or 0,
+            has_desktop=bool(desktop),
         )
 
 

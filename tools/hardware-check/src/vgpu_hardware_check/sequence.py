@@ -10,14 +10,14 @@ from functools import partial
 from pathlib import Path
 
 from vgpu_hardware_check import gpu_checks
-from vgpu_hardware_check.limit_checks import check_limits
+from vgpu_hardware_check.limit_checks import check_limits, why_no_room
 from vgpu_hardware_check.machine import CannotCheck, DriverUnavailable, Machine, open_machine
 from vgpu_hardware_check.nvml_trace import trace_nvml
 from vgpu_hardware_check.other_jobs import OtherJobs
 from vgpu_hardware_check.policy import summary
 from vgpu_hardware_check.recording import Model, record_model
 from vgpu_hardware_check.worker_process import Send
-from vgpu_kubectl.features.selftest.policy.check import Check, failed, passed
+from vgpu_kubectl.features.selftest.policy.check import Check, failed, mib, passed
 from vgpu_state.errors import NotReady
 
 _LIMITS = "the allocation routes, the compute limit and resize"
@@ -92,9 +92,10 @@ def _check_machine(machine: Machine, options: Options, send: Send) -> None:
     if gpu.mig_devices or not gpu.is_mig:
         jobs.check_before_load()
         if not jobs.has_found:
-            send(passed(summary.IDLE, "no other job uses the GPU"))
+            desktop = f"; a desktop holds {mib(jobs.desktop_bytes)}" if jobs.desktop_bytes else ""
+            send(passed(summary.IDLE, f"no other job uses the GPU{desktop}"))
     successes |= _send_all(gpu_checks.check_under_load(machine, jobs), send)
-    if obstacle := _why_no_limits(machine, successes):
+    if obstacle := _why_no_limits(machine, successes) or why_no_room(machine, jobs):
         send(NotTested(subject=f"{_LIMITS}, because {obstacle}"))
     elif options.library is None:
         send(NotTested(subject=f"{_LIMITS}; add --library FILE"))

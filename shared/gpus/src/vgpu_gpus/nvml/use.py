@@ -97,6 +97,10 @@ class ProcessQuery:
         """Returns the memory usage of the GPU and its processes. Raises as `processes` does."""
         return self._query(uuid, _read_memory)
 
+    def graphics_pids(self, uuid: str) -> frozenset[int]:
+        """Returns the processes that only render, as most of a desktop's do. Raises NotReady if NVML fails or times out."""
+        return self._query(uuid, _read_graphics_pids)
+
     def compute_mode(self, uuid: str) -> str:
         """Returns the GPU's compute mode, or "" if it is the default or unknown. Raises as `processes` does."""
         return self._query(uuid, lambda gpu: _COMPUTE_MODES.get(query_optional(lambda: pynvml.nvmlDeviceGetComputeMode(gpu)), ""))
@@ -125,6 +129,14 @@ def _read_memory(gpu: Any) -> GpuMemory | None:
     # The processes first: while one allocates, their sum then stays below the GPU's usage.
     bytes_by_pid = _memory_by_pid(gpu)
     return None if bytes_by_pid is None else GpuMemory(used_bytes=health.read_memory(gpu).used_bytes, bytes_by_pid=bytes_by_pid)
+
+
+def _read_graphics_pids(gpu: Any) -> frozenset[int]:
+    compute = query_optional(lambda: pynvml.nvmlDeviceGetComputeRunningProcesses_v3(gpu))
+    if compute is None:
+        return frozenset()
+    graphics = query_optional(lambda: pynvml.nvmlDeviceGetGraphicsRunningProcesses_v3(gpu))
+    return frozenset(process.pid for process in graphics or ()) - {process.pid for process in compute}
 
 
 def _poll(since_us: int, setup: StatusFile | None) -> tuple[tuple[GpuSample, ...], list[str]]:

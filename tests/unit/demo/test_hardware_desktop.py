@@ -1,0 +1,81 @@
+"""`vgpu-demo --hardware` on a card of 8 GB that drives a desktop."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from vgpu_simulator.node.folders import Node, build_node
+from vgpu_testkit.node import defects
+from vgpu_testkit.node.hardware_check import Outcome, run, start
+from vgpu_testkit.nvidia.desktop import graphics_process
+
+
+@pytest.fixture
+def node(tmp_path: Path, native: Path) -> Node:
+    return build_node(tmp_path, fixture="rtx2070x1", native=native)
+
+
+def change_gpu(node: Node, **fields: object) -> None:
+    node.update_nvml(lambda state: state["gpus"][0].update(fields))
+
+
+def run_with_library(node: Node, native: Path) -> Outcome:
+    defects.write_library(native, library := node.root / "library.so")
+    return run(node, "--library", library, gpu=None, PROBE_PRELOAD=str(native / "libvirtual_time.so"))
+
+
+def test_check_passes_beside_an_idle_desktop(node: Node, native: Path) -> None:
+    """As with KDE, the compositor is also a compute process, and some memory belongs to no process."""
+    change_gpu(node, used_mib=271)
+    with graphics_process(node, native, mib=300) as shell, graphics_process(node, native, mib=25, also_computes=True):
+        shell.use(mib=300, percent=3)
+        outcome = run(node, gpu=None)
+
+    assert (outcome.code, outcome.not_passed) == (0, {}), outcome.output
+    assert outcome.message("idle") == "no other job uses the GPU; a desktop holds 596 MiB"
+    assert "kernel" in outcome.names
+
+
+def test_limits_are_checked_in_the_memory_that_the_desktop_leaves(node: Node, native: Path) -> None:
+    with graphics_process(node, native, mib=4000):
+        outcome = run_with_library(node, native)
+
+    assert (outcome.code, outcome.not_passed) == (0, {}), outcome.output
+    assert outcome.message("resize").endswith("from 1024 MiB to 2048 MiB to 1024 MiB")
+
+
+def test_library_is_not_blamed_if_the_desktop_leaves_too_little(node: Node, native: Path) -> None:
+    change_gpu(node, memory_mib=4096)
+    with graphics_process(node, native, mib=2026):
+        outcome = run_with_library(node, native)
+
+    assert outcome.not_passed == {}, outcome.output
+    assert "because they need 2560 MiB, and only 1664 MiB are free" in " ".join(outcome.report["not_tested"])
+    assert outcome.last_line.endswith("No limit was tested.")
+
+
+@pytest.mark.parametrize(
+    ("mib", "also_computes", "shown"),
+    [(230, True, "406 MiB, 0 % utilization, 1 visible process"), (5000, False, "5176 MiB, 0 % utilization, 0 visible processes")],
+    ids=["small job that also renders", "paused game"],
+)
+def test_desktop_does_not_hide_a_job(node: Node, native: Path, mib: int, also_computes: bool, shown: str) -> None:
+    with graphics_process(node, native, mib=176), graphics_process(node, native, mib=mib, also_computes=also_computes):
+        outcome = run(node, gpu=None)
+
+    assert (outcome.code, outcome.message("idle")) == (3, f"another job uses the GPU: {shown} besides the desktop")
+
+
+def test_graphics_program_that_starts_during_the_check_stops_the_load(node: Node, native: Path) -> None:
+    """The library would count its memory as the probe's."""
+    defects.write_library(native, library := node.root / "library.so")
+    node.hang("cuMemAllocManaged")
+
+    with graphics_process(node, native, mib=176), start(node, "--library", library, gpu=None) as running:
+        running.read_until("PASS  route-pitch")
+        with graphics_process(node, native, mib=300):
+            outcome = running.finish()
+
+    assert (outcome.code, outcome.not_passed) == (3, {"idle": "warn"})
