@@ -5,8 +5,10 @@ import subprocess
 
 from vgpu_kubectl.features.doctor.policy import enforcement_checks
 from vgpu_simulator import polling
+from vgpu_simulator.node.manifests import Manifest, Share
 from vgpu_testkit.dra.bench import Container, half_a_gpu
 from vgpu_testkit.messages import Mentions
+from vgpu_testkit.nvidia.desktop import graphics_process
 from vgpu_testkit.zygote.timers import FOREIGN_STATE_POLL
 
 GPU = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000005"
@@ -72,6 +74,25 @@ async def test_memory_is_a_note_until_a_share_lacks_it_and_ends_with_its_process
     assert run_cuda(bench, native, "allocate 6000") == "ok\n"
     expected = [("VgpuForeignGpuState", "Warning"), ("VgpuForeignGpuState", "Normal")]
     await server.until(lambda: [(event["reason"], event["type"]) for event in server.events.of("Pod")] == expected)
+
+
+async def test_desktop_is_reported_exactly_while_a_share_cannot_reach_its_limit(bench, server, native):
+    """The share leaves 490 MiB, and a CUDA context takes 300."""
+    claim = Manifest(name="llm", shares=(Share(request="gpu", device="vgpu-5", memory="7296Mi", cores="10"),))
+    change_gpu(bench, memory_mib=8192, reserved_mib=406, used_mib=0)
+    await start(bench)
+    server.claims.put(claim.document())
+    await bench.prepare(claim)
+    await bench.ensure(claim, Container())
+
+    with graphics_process(bench.node, native, mib=600, gpu=5) as desktop:
+        await until_doctor_says(bench, Mentions("wrong:", f"{GPU}: 0.6 GiB"))
+        assert run_cuda(bench, native, "allocate 6996") == "CUDA_ERROR_OUT_OF_MEMORY\n"
+
+        desktop.use(mib=490)
+
+        await until_doctor_says(bench)
+        assert run_cuda(bench, native, "allocate 6996") == "ok\n"
 
 
 async def test_lower_ratio_publishes_no_more_than_a_share_can_allocate(bench, server, native):

@@ -183,7 +183,11 @@ class Metrics:
         self.registry.register(_ByLabel(gauge, excess))
 
     def watch_foreign_state(
-        self, *, memory: Callable[[], Mapping[tuple[str, str], int]], compute_mode: Callable[[], Mapping[tuple[str, str], int]]
+        self,
+        *,
+        memory: Callable[[], Mapping[tuple[str, str], int]],
+        compute_mode: Callable[[], Mapping[tuple[str, str], int]],
+        pod_memory: Callable[[], Mapping[tuple[str, str], int]] = dict,
     ) -> None:
         memory_gauge = Gauge(
             "vgpu_dra_foreign_memory_bytes",
@@ -192,6 +196,13 @@ class Metrics:
             registry=None,
         )
         self.registry.register(_ByLabel(memory_gauge, memory))
+        pod_gauge = Gauge(
+            "vgpu_dra_foreign_pod_memory_bytes",
+            "The part of vgpu_dra_foreign_memory_bytes that a pod holds without a share, for each GPU's three largest",
+            ("uuid", "pod_uid"),
+            registry=None,
+        )
+        self.registry.register(_ByLabel(pod_gauge, pod_memory))
         mode_gauge = Gauge(
             "vgpu_dra_foreign_compute_mode",
             "1 for each GPU that has or accepts shares, and is not in the default compute mode",

@@ -10,6 +10,7 @@ from typing import Any
 from vgpu_dra.events.documents import Reason, Severity
 from vgpu_dra.events.recorder import NoRecorder
 from vgpu_dra.metrics import Metrics
+from vgpu_dra.overruns.foreign_watch import ForeignStateWatch
 from vgpu_dra.overruns.sampler import Sampler
 from vgpu_dra.overruns.watch import OverrunWatch
 from vgpu_dra.partitions.values import Registrant
@@ -24,6 +25,7 @@ from vgpu_testkit.dra.tree import DraTree
 from vgpu_testkit.dra.values import MIB, gpu_uuid
 
 GPU = gpu_uuid(5)
+OUTSIDER = 99  # the PID of a process outside all containers
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -71,7 +73,7 @@ class OverrunNode:
         """Makes a new watch. `parts` replace its arguments."""
         self.metrics = Metrics()
         usual = {"sampler": Sampler(self.read_memory, self.tree.procfs), "recorder": self.events, "kill": self._record_stop}
-        self.watch = OverrunWatch(ledger=self.tree.ledger, node=self.tree.node, metrics=self.metrics, **(usual | parts))
+        self.watch: Any = OverrunWatch(ledger=self.tree.ledger, node=self.tree.node, metrics=self.metrics, **(usual | parts))
 
     def read_memory(self, gpu: str) -> GpuMemory:
         processes = self.mib_by_pid.get(gpu, {})
@@ -154,6 +156,38 @@ class OverrunNode:
     def _record_stop(self, binding: Binding) -> bool:
         self.stopped.append(binding)
         return True
+
+
+class ForeignStateNode(OverrunNode, NoRecorder):
+    """The same node with the watch for foreign state. `told` has its Events, and `reads` counts its queries of memory."""
+
+    def __init__(self, tree: DraTree) -> None:
+        super().__init__(tree)
+        self.mode, self.unattributed_mib, self.schedulable, self.reads = "", 0, {"vgpu-5"}, 0
+        self.told: list[tuple[str, Severity, str]] = []
+        self.watch = ForeignStateWatch(
+            ledger=tree.ledger,
+            node=tree.node,
+            sampler=Sampler(self.read_memory, tree.procfs),
+            read_compute_mode=lambda gpu: self.mode,
+            schedulable=lambda: self.schedulable,
+            recorder=self,
+        )
+
+    def read_memory(self, gpu: str) -> GpuMemory:
+        self.reads += 1
+        memory = super().read_memory(gpu)
+        return replace(memory, used_bytes=(memory.used_bytes or 0) + self.unattributed_mib * MIB)
+
+    def pod(self, pod: PodRef, reason: Reason, note: str, severity: Severity = Severity.WARNING) -> None:
+        self.told.append((pod.name, severity, note))
+
+    def hold(self, mib: int) -> None:
+        self.mib_by_pid[GPU] = (self.mib_by_pid.get(GPU) or {}) | {OUTSIDER: mib}
+
+    def memory(self) -> dict[str, int]:
+        """Returns the metric in MiB, by its label `harmful`."""
+        return {harmful: amount // MIB for (_, harmful), amount in self.watch.memory_gauge().items()}
 
 
 def new_pod(name: str) -> PodRef:

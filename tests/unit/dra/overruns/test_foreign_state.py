@@ -1,59 +1,26 @@
 """What others have left on a GPU of 81559 MiB, and who is told."""
 
 import asyncio
-from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from vgpu_daemon import run
-from vgpu_dra.events.recorder import NoRecorder
 from vgpu_dra.overruns import foreign_watch
-from vgpu_dra.overruns.foreign_watch import ForeignStateWatch
-from vgpu_dra.overruns.sampler import Sampler
 from vgpu_dra.rules import Ratios
 from vgpu_simulator.node.manifests import Manifest, whole
-from vgpu_testkit.dra.overruns import GPU, OverrunNode
-from vgpu_testkit.dra.values import MIB
+from vgpu_testkit.dra.overruns import GPU, ForeignStateNode
 from vgpu_testkit.messages import Mentions
 
-OUTSIDER = 99
 WARNING = (
     f"70000 MiB of GPU {GPU} are in use outside all shares. So this pod can run out of GPU memory below its limit. "
     "Tell the cluster's operator. See docs/operate/foreign-state.md"
 )
 
 
-class Scene(OverrunNode, NoRecorder):
-    def __init__(self, tree):
-        super().__init__(tree)
-        self.mode, self.unattributed_mib, self.schedulable, self.told = "", 0, {"vgpu-5"}, []
-        self.watch = ForeignStateWatch(
-            ledger=tree.ledger,
-            node=tree.node,
-            sampler=Sampler(self.read_memory, tree.procfs),
-            read_compute_mode=lambda gpu: self.mode,
-            schedulable=lambda: self.schedulable,
-            recorder=self,
-        )
-
-    def read_memory(self, gpu):
-        memory = super().read_memory(gpu)
-        return replace(memory, used_bytes=memory.used_bytes + self.unattributed_mib * MIB)
-
-    def pod(self, pod, reason, note, severity):
-        self.told.append((pod.name, severity, note))
-
-    def hold(self, mib):
-        self.mib_by_pid[GPU] = (self.mib_by_pid.get(GPU) or {}) | {OUTSIDER: mib}
-
-    def memory(self):
-        return {harmful: amount // MIB for (_, harmful), amount in self.watch.memory_gauge().items()}
-
-
 @pytest.fixture
 def scene(node):
-    return Scene(node)
+    return ForeignStateNode(node)
 
 
 async def test_memory_that_a_share_lacks_is_reported_on_the_fifth_poll_until_it_is_freed(scene):
@@ -73,8 +40,10 @@ async def test_memory_that_a_share_lacks_is_reported_on_the_fifth_poll_until_it_
 @pytest.mark.parametrize(
     ("share", "ratio", "mib", "expected"),
     [
-        ("79Gi", 100, 1024, {}),
-        ("79Gi", 100, 1025, {"true": 1025}),
+        ("79Gi", 100, 663, {}),
+        ("79Gi", 100, 664, {"true": 664}),
+        ("16Gi", 100, 1024, {}),
+        ("16Gi", 100, 1025, {"false": 1025}),
         ("16Gi", 100, 81559 - 16384, {"false": 65175}),
         ("16Gi", 100, 81559 - 16383, {"true": 65176}),
         ("16Gi", 50, 41000, {}),
@@ -182,6 +151,6 @@ async def test_shipped_times_are_14_s_for_the_gpu_a_second_for_a_new_pod_and_180
         await virtual_time.advance(1)
         assert scene.told == [("web", "Warning", WARNING)]
         scene.hold(70500)
-        await virtual_time.advance(181)
+        await virtual_time.advance(185)  # until the first round after 180 s
 
     assert scene.told == [("web", "Warning", WARNING)] * 2

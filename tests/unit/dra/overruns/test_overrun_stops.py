@@ -205,12 +205,12 @@ async def test_eager_container_is_stopped_only_once_it_is_recorded(scene):
     await assert_stopped_at_the_third_poll(scene)
 
 
-async def test_contexts_of_a_full_share_are_tolerated_on_a_full_gpu(scene):
+async def test_contexts_of_a_full_share_are_reported_on_a_full_gpu_but_stop_nothing(scene):
     greedy = scene.start("greedy", "8Gi")
     scene.start("victim", f"{81559 - 8192}Mi")
     scene.use(greedy, 8192, 300, 300, 300)
     await scene.poll(MANY)
-    assert (scene.events.recorded, scene.stopped) == ([], [])
+    assert (scene.gauge(), scene.stopped) == ({"greedy": 900}, [])
 
     scene.use(greedy, 8192, 300, 300, 425)
 

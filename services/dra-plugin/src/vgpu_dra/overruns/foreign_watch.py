@@ -14,7 +14,7 @@ from vgpu_daemon.workers import Workers
 from vgpu_dra.events.recorder import Recorder
 from vgpu_dra.overruns.policy import shares
 from vgpu_dra.overruns.policy.foreign_state import ForeignFinding, GpuHistory, Poll
-from vgpu_dra.overruns.policy.shares import NodeLimits, Sample
+from vgpu_dra.overruns.policy.shares import NodeClaims, NodeLimits, Sample
 from vgpu_dra.overruns.sampler import Sampler, read_claims
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.tree.ledger import Ledger
@@ -25,8 +25,7 @@ from vgpu_state.objects import foreign_state
 
 _log = structlog.get_logger()
 
-# A GPU with a finding is polled this often, so that a pod which fails at once still gets its Event.
-POLL_S = 1.0
+POLL_S = 1.0  # for the GPUs that cannot wait for the next round
 _POLLS_PER_ROUND = 10  # all other GPUs are polled once
 
 
@@ -54,6 +53,7 @@ class ForeignStateWatch:
         self._recorder = recorder
         self._workers = Workers()  # its own, so that a slow NVML delays no Prepare
         self._limits: NodeLimits | None = None
+        self._seen_claims: NodeClaims | None = None
         self._samples: dict[GpuUuid, Sample] = {}
         self._histories: dict[GpuUuid, GpuHistory] = {}
 
@@ -61,6 +61,11 @@ class ForeignStateWatch:
         """Returns the foreign memory, by GPU and whether it is harmful."""
         of_memory = (finding for finding in self._findings() if finding.state.memory_bytes)
         return {(finding.state.gpu_uuid, str(finding.is_harmful).lower()): finding.state.memory_bytes for finding in of_memory}
+
+    def pod_memory_gauge(self) -> dict[tuple[str, str], int]:
+        """Returns the parts of the foreign memory that pods hold, by GPU and pod UID."""
+        states = (finding.state for finding in self._findings())
+        return {(state.gpu_uuid, pod.uid): pod.memory_bytes for state in states for pod in state.pods}
 
     def compute_mode_gauge(self) -> dict[tuple[str, str], int]:
         """Returns 1 for each GPU and its foreign compute mode."""
@@ -72,8 +77,8 @@ class ForeignStateWatch:
         while True:
             for _ in range(_POLLS_PER_ROUND - 1):
                 await asyncio.sleep(POLL_S)
-                if suspects := {uuid for uuid, history in self._histories.items() if history.is_suspect}:
-                    await self._poll([gpu for gpu in self._watched_gpus() if gpu.uuid in suspects])
+                if urgent := self._take_urgent():
+                    await self._poll([gpu for gpu in self._watched_gpus() if gpu.uuid in urgent])
             await asyncio.sleep(POLL_S)
             await self.poll()
 
@@ -82,6 +87,17 @@ class ForeignStateWatch:
         gpus = self._watched_gpus()
         self._histories = {gpu.uuid: self._histories.get(gpu.uuid) or GpuHistory() for gpu in gpus}
         await self._poll(gpus)
+
+    def _take_urgent(self) -> set[GpuUuid]:
+        """Returns the GPUs with a finding to confirm, and after a change of the claims all with foreign state.
+
+        So a new pod that fails at once still gets its Event.
+        """
+        affected = {uuid for uuid, history in self._histories.items() if history.has_foreign_state}
+        if affected and (claims := read_claims(self._ledger, self._node)) != self._seen_claims:
+            self._seen_claims = claims
+            return affected
+        return {uuid for uuid in affected if self._histories[uuid].is_suspect}
 
     def _findings(self) -> list[ForeignFinding]:
         return [finding for history in list(self._histories.values()) for finding in history.findings]
@@ -128,10 +144,11 @@ class ForeignStateWatch:
             self._limits = NodeLimits(claims)
         return [
             Poll(
-                usage=self._limits.measure(sample),
+                usage=(usage := self._limits.measure(sample)),
                 memory=sample.memory,
                 compute_mode=compute_mode,
                 held_back_bytes=max(sample.gpu.allocatable_bytes - claims.ratios.published_bytes(sample.gpu), 0),
+                outside_bytes_by_pod=shares.outside_bytes_by_pod(sample, usage),
             )
             for sample, compute_mode in readings
         ]

@@ -40,7 +40,9 @@ def foreign_state_watch(state: NodeState, nvml: NvmlLibrary, calls: Calls, plane
         schedulable=partial(_schedulable, plane),
         recorder=calls.recorder,
     )
-    calls.metrics.watch_foreign_state(memory=watch.memory_gauge, compute_mode=watch.compute_mode_gauge)
+    calls.metrics.watch_foreign_state(
+        memory=watch.memory_gauge, compute_mode=watch.compute_mode_gauge, pod_memory=watch.pod_memory_gauge
+    )
     return watch
 
 

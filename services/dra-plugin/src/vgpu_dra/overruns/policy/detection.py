@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
@@ -61,23 +62,23 @@ class Detector:
 
     def __init__(self) -> None:
         self._usages: Sequence[GpuUsage] = ()
-        self._above_limit: dict[_Key, int] = {}
+        self._recent_excesses: deque[dict[_Key, int]] = deque([{}] * POLLS_TO_REPORT, maxlen=POLLS_TO_REPORT)
         self._harmful: dict[_Key, int] = {}
 
     def observe(self, usages: Sequence[GpuUsage]) -> None:
         """Counts one poll."""
         self._usages = usages
-        shares = [(usage, share) for usage in usages for share in usage.shares if share.exceeds(share.resident_bytes)]
-        self._above_limit = _counted(self._above_limit, (_key(usage, share) for usage, share in shares))
+        shares = [(usage, share) for usage in usages for share in usage.shares if share.excess_bytes]
+        self._recent_excesses.append({_key(usage, share): share.excess_bytes for usage, share in shares})
         self._harmful = _counted(self._harmful, (_key(usage, share) for usage, share in shares if _is_harmful(usage, share)))
 
     def offenders(self) -> list[Offender]:
         """Returns the overruns of the last poll that are confirmed."""
         return [
-            Offender(gpu=usage.gpu, share=share, is_harmless=is_excess_covered(usage, usage.unallocated_bytes))
+            Offender(gpu=usage.gpu, share=share, is_harmless=is_excess_covered(usage, usage.spare_bytes))
             for usage in self._usages
-            for share in usage.shares
-            if self._above_limit.get(_key(usage, share), 0) >= POLLS_TO_REPORT
+            for share in usage.overrunning()
+            if min(excesses.get(_key(usage, share), 0) for excesses in self._recent_excesses) > usage.tolerance_bytes
         ]
 
     def plan_stops(self) -> list[Stop]:
@@ -100,7 +101,7 @@ class Detector:
 
 
 def is_excess_covered(usage: GpuUsage, unallocated_bytes: int) -> bool:
-    """Returns whether the GPU's overruns certainly fit into the memory that belongs to no share."""
+    """Returns whether the GPU's overruns certainly fit into this amount of memory, which belongs to no share."""
     return usage.is_certain and sum(share.excess_bytes for share in usage.shares) <= unallocated_bytes
 
 

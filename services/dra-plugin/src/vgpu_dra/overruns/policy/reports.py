@@ -111,14 +111,14 @@ class Reports:
         if usage.gpu.uuid in self._within_limits_since:
             return True
         recent = (earlier for earlier in chain.from_iterable(self._recent_polls) if earlier.gpu.uuid == usage.gpu.uuid)
-        return is_excess_covered(usage, min(earlier.unallocated_bytes for earlier in recent))
+        return is_excess_covered(usage, min(earlier.spare_bytes for earlier in recent))
 
     def _update(self, topic: _Topic, finding: _Finding, now_s: float) -> PodEvent | None:
         state = self._states.get(topic)
         if state is None or _is_worse(state.reported, finding):
             due = finding
         elif state.is_end_reported or now_s - state.reported_s >= overruns.REPEAT_S:
-            is_similar = abs(finding.excess_bytes - state.reported.excess_bytes) <= overruns.TOLERANCE_BYTES
+            is_similar = is_roughly_correct(state.reported.excess_bytes, actual_bytes=finding.excess_bytes)
             due = state.reported if is_similar and finding.is_harmless == state.reported.is_harmless else finding
         else:
             state.seen_s, state.excess_bytes = now_s, finding.excess_bytes
@@ -154,7 +154,7 @@ class Reports:
         if not self._inherited:
             return
         for usage in usages:
-            gpu_uuid, offending = usage.gpu.uuid, {share.pod for share in usage.shares if share.exceeds(share.resident_bytes)}
+            gpu_uuid, offending = usage.gpu.uuid, {share.pod for share in usage.overrunning()}
             if gpu_uuid not in self._harmless_since:
                 continue
             for pod in _pods_on(gpu_uuid, [usage]):
@@ -170,6 +170,11 @@ class Reports:
                 if excess_bytes := sum(share.excess_bytes for share in shares if share.pod != pod):
                     message = overruns.neighbor_message(overruns.NeighborOverrun(gpu_uuid=gpu_uuid, excess_bytes=excess_bytes))
                     yield _Topic(pod, gpu_uuid, Reason.NEIGHBOR_OVERRUN), _Finding(excess_bytes, message)
+
+
+def is_roughly_correct(reported_bytes: int, *, actual_bytes: int) -> bool:
+    """Returns whether a repeated Event may keep its amount."""
+    return abs(actual_bytes - reported_bytes) <= min(reported_bytes // 2, overruns.TOLERANCE_BYTES)
 
 
 def _key(pod: PodRef, gpu_uuid: GpuUuid) -> str:
@@ -198,4 +203,4 @@ def _is_worse(reported: _Finding, current: _Finding) -> bool:
 
 
 def _is_within_limits(usage: GpuUsage) -> bool:
-    return all(share.used_bytes is not None and not share.exceeds(share.resident_bytes) for share in usage.shares)
+    return all(share.used_bytes is not None for share in usage.shares) and not usage.overrunning()

@@ -5,7 +5,7 @@ The limits do not come from the limits files: a shrink lowers those before the c
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -20,6 +20,9 @@ from vgpu_state.claims import Binding, ClaimRecord, ClaimState, PodRef
 from vgpu_state.ids import ClaimUid, GpuUuid, PartitionName, PodUid, RuntimeId
 from vgpu_state.objects import overruns
 from vgpu_state.objects.extensions import ExtensionState, Target
+
+SMALL_TOLERANCE_BYTES = 64 << 20
+"""Replaces the tolerance of overruns in reports, once the excess within that tolerance leaves shares without memory."""
 
 _Bindings = Mapping[tuple[ClaimUid, PartitionName], Binding]
 _Processes = list[int | None]  # the memory of each process; None if NVML omits it
@@ -69,13 +72,30 @@ class GpuUsage:
     """The shares of one GPU, also those of containers that have exited.
 
     `unallocated_bytes` is the physical memory that belongs to no share. `is_certain`: all limits are known, and NVML's figures
-    are complete and consistent.
+    are complete and consistent. `outside_bytes` is the memory of the processes that have no share, or 0 if that is uncertain.
     """
 
     gpu: Gpu
     shares: tuple[ShareUsage, ...]
     unallocated_bytes: int
     is_certain: bool
+    outside_bytes: int = 0
+
+    @property
+    def spare_bytes(self) -> int:
+        """The memory that overruns can take before a share lacks it."""
+        return max(self.unallocated_bytes - self.outside_bytes, 0)
+
+    @property
+    def tolerance_bytes(self) -> int:
+        """By how much a container may exceed its limit without being reported."""
+        tolerated_bytes = sum(share.excess_bytes for share in self.shares if not share.exceeds(share.resident_bytes))
+        return SMALL_TOLERANCE_BYTES if self.is_certain and tolerated_bytes > self.spare_bytes else overruns.TOLERANCE_BYTES
+
+    def overrunning(self) -> list[ShareUsage]:
+        """Returns the shares that exceed their resident part by more than the tolerance."""
+        tolerance_bytes = self.tolerance_bytes
+        return [share for share in self.shares if share.excess_bytes > tolerance_bytes]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -117,23 +137,37 @@ class NodeLimits:
         self._by_gpu: dict[Gpu, tuple[list[_Limited], int]] = {}
 
     def measure(self, sample: Sample) -> GpuUsage:
-        """Returns the usage of the sampled GPU. Processes of containers without a share of that GPU are ignored."""
+        """Returns the usage of the sampled GPU."""
         gpu, claims = sample.gpu, self.claims
         if gpu not in self._by_gpu:
             limited = [(partition, _limits(gpu, partition.granted, claims.ratios)) for partition in self._partitions[gpu.uuid]]
             self._by_gpu[gpu] = limited, _unallocated_bytes(gpu, claims)
         limited, unallocated_bytes = self._by_gpu[gpu]
+        shares = tuple(_share_usages(sample, limited, claims.ratios))
+        is_certain = _is_consistent(sample) and not claims.has_quarantined
+        of_processes = sum(used or 0 for used in sample.memory.bytes_by_pid.values())
         return GpuUsage(
             gpu=gpu,
-            shares=tuple(_share_usages(sample, limited, claims.ratios)),
+            shares=shares,
             unallocated_bytes=unallocated_bytes,
-            is_certain=_is_consistent(sample) and not claims.has_quarantined,
+            is_certain=is_certain,
+            outside_bytes=of_processes - sum(share.used_bytes or 0 for share in shares) if is_certain else 0,
         )
 
 
 def measure(samples: Iterable[Sample], claims: NodeClaims) -> list[GpuUsage]:
     """Returns the usage of each sampled GPU, for a single poll."""
     return list(map(NodeLimits(claims).measure, samples))
+
+
+def outside_bytes_by_pod(sample: Sample, usage: GpuUsage) -> Counter[PodUid]:
+    """Returns the memory of each pod's containers that have no share of the GPU."""
+    by_pod: Counter[PodUid] = Counter()
+    for pid, place in sample.containers.items():
+        by_pod[place.pod_uid] += sample.memory.bytes_by_pid[pid] or 0
+    for share in usage.shares:
+        by_pod[share.pod.uid] -= share.used_bytes or 0
+    return +by_pod
 
 
 def _lazy_partitions(claims: NodeClaims) -> Iterator[_Partition]:

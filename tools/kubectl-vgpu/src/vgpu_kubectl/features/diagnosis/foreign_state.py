@@ -6,8 +6,9 @@ from collections.abc import Iterator
 from datetime import datetime
 
 from vgpu_kubectl.features.diagnosis.overruns import Container
+from vgpu_kubectl.features.installation.foreign_pods import read_pod_names
 from vgpu_kubectl.model.amounts import format_gib
-from vgpu_state.objects.foreign_state import MEMORY, PAGE, ForeignState, describe_effect
+from vgpu_state.objects.foreign_state import MEMORY, PAGE, ForeignState, describe_effect, describe_pods
 
 
 def explain_foreign_memory(container: Container, happened: str, *, moment: datetime | None) -> list[str]:
@@ -15,7 +16,7 @@ def explain_foreign_memory(container: Container, happened: str, *, moment: datet
     state = next((state for state in _at(container, moment) if state.kind == MEMORY), None)
     if state is None:
         return []
-    cause = f"{happened}; at that time, {_describe(state)}"
+    cause = f"{happened}; at that time, {_describe(container, state)}"
     return [cause, f"a larger share does not help against that; {_advise(container, state)}"]
 
 
@@ -26,7 +27,7 @@ def explain_foreign_state(container: Container) -> Iterator[str]:
         return
     for state in _at(container, container.last_ran_at):
         lead = "may have failed because" if has_failed else "can fail because"
-        yield f"container {container.name} {lead} {_describe(state)}; {_advise(container, state)}"
+        yield f"container {container.name} {lead} {_describe(container, state)}; {_advise(container, state)}"
 
 
 def _at(container: Container, moment: datetime | None) -> list[ForeignState]:
@@ -35,10 +36,11 @@ def _at(container: Container, moment: datetime | None) -> list[ForeignState]:
     return [state for state in states if not own or state.gpu_uuid.lower() in own]
 
 
-def _describe(state: ForeignState) -> str:
+def _describe(container: Container, state: ForeignState) -> str:
     if state.compute_mode:
         return f"the compute mode of its GPU ({state.gpu_uuid}) is {state.compute_mode}, so {describe_effect(state.compute_mode)}"
-    return f"{format_gib(state.memory_bytes)} of its GPU ({state.gpu_uuid}) were in use outside all shares"
+    pods = describe_pods(read_pod_names(container.api, container.pod["spec"]["nodeName"], state))
+    return f"{format_gib(state.memory_bytes)} of its GPU ({state.gpu_uuid}) were in use outside all shares{pods}"
 
 
 def _advise(container: Container, state: ForeignState) -> str:

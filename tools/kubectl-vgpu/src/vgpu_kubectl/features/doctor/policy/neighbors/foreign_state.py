@@ -6,17 +6,21 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from vgpu_kube.pods import short_form
 from vgpu_kubectl.features.doctor.finding import Finding, note, wrong
 from vgpu_kubectl.model.amounts import format_gib
-from vgpu_state.objects.foreign_state import PAGE, ForeignState, describe_effect
+from vgpu_state.objects.foreign_state import PAGE, ForeignPod, ForeignState, describe_effect, describe_pods
 
 _UUID = rb'uuid="([\w-]{1,80})"'
-_MEMORY = re.compile(
-    rb'^vgpu_dra_foreign_memory_bytes\{harmful="(true|false)",%s\} ([0-9]{1,16}(?:\.[0-9]+)?(?:e\+[01][0-9])?)$' % _UUID,
-    re.MULTILINE,
-)
+_BYTES = rb"([0-9]{1,16}(?:\.[0-9]+)?(?:e\+[01][0-9])?)"
+_MEMORY = re.compile(rb'^vgpu_dra_foreign_memory_bytes\{harmful="(true|false)",%s\} %s$' % (_UUID, _BYTES), re.MULTILINE)
+_POD = re.compile(rb'^vgpu_dra_foreign_pod_memory_bytes\{pod_uid="([0-9a-f-]{1,36})",%s\} %s$' % (_UUID, _BYTES), re.MULTILINE)
 _COMPUTE_MODE = re.compile(rb'^vgpu_dra_foreign_compute_mode\{mode="([A-Z_]{1,40})",%s\} 1(?:\.0)?$' % _UUID, re.MULTILINE)
 _MOST_LISTED = 10
+_REQUEST_A_SHARE = (
+    f"give each such pod a share with the limit `{short_form.MEMORY}`, so that the scheduler counts it; that recreates the pod, "
+    "which waits until the other shares leave room"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,8 +33,11 @@ class Reported:
 
 def parse_foreign_state(metrics: bytes) -> Iterator[Reported]:
     """Parses metrics in Prometheus' text format. Malformed lines are ignored."""
+    of_pods = _POD.findall(metrics)
     for harmful, uuid, value in _MEMORY.findall(metrics):
-        yield Reported(state=ForeignState(gpu_uuid=uuid.decode(), memory_bytes=int(float(value))), is_harmful=harmful == b"true")
+        pods = tuple(ForeignPod(uid=uid.decode(), memory_bytes=int(float(held))) for uid, gpu, held in of_pods if gpu == uuid)
+        state = ForeignState(gpu_uuid=uuid.decode(), memory_bytes=int(float(value)), pods=pods)
+        yield Reported(state=state, is_harmful=harmful == b"true")
     for mode, uuid in _COMPUTE_MODE.findall(metrics):
         yield Reported(state=ForeignState(gpu_uuid=uuid.decode(), compute_mode=mode.decode()))
 
@@ -49,13 +56,21 @@ def check_foreign_state(by_node: Mapping[str, Sequence[Reported]]) -> Iterator[F
         if memory := [
             (node, entry.state) for node, entry in reported if entry.state.memory_bytes and entry.is_harmful == is_harmful
         ]:
-            node, first = memory[0]
             yield report(
                 f"memory outside all shares is in use on these GPUs, so {effect} get less than their limits:{_list(memory)}",
-                f"on {node}, `nvidia-smi -i {first.gpu_uuid}` lists the processes; stop those without a share, which ends their "
-                "work, or hold that memory back with dra-plugin's --device-memory-ratio and recreate the pods that no longer "
-                f"fit, which stops them: {PAGE}",
+                _advise_on_memory(memory),
             )
+
+
+def _advise_on_memory(states: Sequence[tuple[str, ForeignState]]) -> str:
+    node, first = states[0]
+    for_pods = f"{_REQUEST_A_SHARE}; " if any(state.pods for _, state in states[:_MOST_LISTED]) else ""
+    return (
+        f"{for_pods}on {node}, `nvidia-smi -i {first.gpu_uuid}` lists the processes; stop those without a share, which ends "
+        "their work; or, as for a desktop, hold that memory back with dra-plugin's --device-memory-ratio (Helm: "
+        "draPlugin.config.map, key deviceMemoryRatio), then shrink and recreate the pods that no longer fit, which stops "
+        f"them: {PAGE}"
+    )
 
 
 def _list(states: Sequence[tuple[str, ForeignState]]) -> str:
@@ -66,8 +81,6 @@ def _list(states: Sequence[tuple[str, ForeignState]]) -> str:
 
 
 def _describe(state: ForeignState) -> str:
-    return (
-        f"{state.compute_mode}, so {describe_effect(state.compute_mode)}"
-        if state.compute_mode
-        else format_gib(state.memory_bytes)
-    )
+    if state.compute_mode:
+        return f"{state.compute_mode}, so {describe_effect(state.compute_mode)}"
+    return format_gib(state.memory_bytes) + describe_pods(state)
