@@ -12,6 +12,7 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -20,9 +21,10 @@ import aiohttp
 from vgpu_simulator.node.folders import Node
 from vgpu_simulator.polling import PATIENCE_S
 
-# registry runs as in the DaemonSet: as a user of its own, in our group, without capabilities. It is loaded before, since that
-# user may not be allowed to read this repository.
-_AS_REGISTRYS_USER = "import os; from vgpu_registry.app import main; os.setgroups([]); os.setresuid(61871, 61871, 61871); main()"
+# registry runs as in the DaemonSet: as a user of its own, in our group, without capabilities.
+_REGISTRY_UID = 61871
+_IMPORT_REGISTRY = "from vgpu_registry.app import main"
+_AS_REGISTRYS_USER = f"import os; {_IMPORT_REGISTRY}; os.setgroups([]); os.setuid({_REGISTRY_UID}); main()"
 _POLL_S = 0.02
 
 
@@ -263,7 +265,7 @@ def make_stack(node: Node, paths: StackPaths, *, options: Mapping[str, str] | No
         )
 
     registry = daemon("registry", "vgpu_registry", "registry/registry.sock")
-    if os.geteuid() == 0:
+    if os.geteuid() == 0 and _can_run_as_registrys_user():
         registry.program = _AS_REGISTRYS_USER
         for path in (node.root, paths.proc_root, paths.cgroup_root):
             _let_others_pass(path)
@@ -287,6 +289,21 @@ def make_monitor(node: Node, dra: Daemon, options: Mapping[str, str]) -> Daemon:
         log=dra.log.with_name("monitor.log"),
         environment={**dra.environment, "VGPU_CONTAINER_LOGS": str(logs), **options},
     )
+
+
+@cache
+def _can_run_as_registrys_user() -> bool:
+    """Returns whether we may become that user, and it can read Python and our code, which it cannot below /root.
+
+    Otherwise registry keeps our user. Importing it before the change of user is not enough, because any module can import later.
+    """
+    try:
+        subprocess.run(
+            [sys.executable, "-c", _IMPORT_REGISTRY], user=_REGISTRY_UID, extra_groups=(), capture_output=True, check=True
+        )
+    except (OSError, subprocess.CalledProcessError):
+        return False
+    return True
 
 
 def _let_others_pass(path: Path) -> None:
