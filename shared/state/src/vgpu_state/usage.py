@@ -53,7 +53,7 @@ class DeviceUsage:
 
     `gpu_uuid` is the GPU's, also for a MIG device. `device` is the name in the ResourceSlice, such as "vgpu-3". If the container
     got it as `nvidia.com/gpu`, it is the UUID of the GPU or MIG device, and `claim` is empty. A limit is None if there is none.
-    `virtual_memory_used_bytes` is the part of the memory that is not on the GPU. `at_limit_s` counts the seconds in which
+    `virtual_memory_used_bytes` is not on the GPU, and adds to `memory_used_bytes`. `at_limit_s` counts the seconds in which
     the container used at least 95 % of its memory or compute limit, as far as the monitor saw them. A restart of the container
     does not reset it. `extensions` are the claims that were added to the running container; the limits include them until they
     are deleted. For an attached GPU, `claim` is the container's hotplug claim. `resource` is the device plugin's resource, and

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -9,10 +10,12 @@ import pytest
 from vgpu_dra.usage.policy import changes
 from vgpu_dra.usage.policy.attribution import readings_by_claim, result_of
 from vgpu_dra.usage.policy.pacing import Pacer
-from vgpu_state.objects.claim_usage import ClaimReading
+from vgpu_state.objects.claim_usage import ClaimReading, decode_data, encode_data
 from vgpu_state.objects.extensions import Extension, Target
 from vgpu_state.usage import ContainerUsage, DeviceUsage, NodeUsage
 from vgpu_testkit.dra.values import CLAIM, CLAIM_UID, GIB, MIB, POD, RECORD, TRAINER, WHOLE, gpu_uuid
+from vgpu_testkit.kubectl.scheduling import published
+from vgpu_testkit.used_machine.scene import RTX_2070
 
 PART = DeviceUsage(gpu_uuid=gpu_uuid(5), device="vgpu-5", claim=CLAIM.name, observed_s=7200)
 
@@ -41,6 +44,15 @@ def test_claim_gets_only_readings_of_its_devices(part: DeviceUsage, count: int) 
     container = ContainerUsage(namespace=CLAIM.namespace, pod="train", pod_uid="1", container="main", parts=(part,))
 
     assert len(readings_by_claim(NodeUsage(node="a", gpus=(), containers=(container,)), [RECORD])[CLAIM_UID]) == count
+
+
+def test_status_of_a_share_has_the_published_capacity_without_the_drivers_reserve() -> None:
+    container = ContainerUsage(namespace=CLAIM.namespace, pod="train", pod_uid="1", container="main", parts=(PART,))
+    devices = [device for part in published("a", replace(RTX_2070, minor=5)) for device in part["spec"].get("devices", ())]
+
+    readings = readings_by_claim(NodeUsage(node="a", gpus=(), containers=(container,)), [RECORD], devices)[CLAIM_UID]
+
+    assert [entry.capacity_bytes for entry in decode_data(json.loads(encode_data(readings, time_s=0)))[1]] == [7786 * MIB]
 
 
 def test_extension_gets_no_readings() -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import Executor, ThreadPoolExecutor
 from pathlib import Path
 
@@ -17,6 +17,7 @@ from vgpu_dra.usage.claim_status import ClaimStatuses
 from vgpu_dra.usage.policy.attribution import readings_by_claim, result_of
 from vgpu_dra.usage.policy.pacing import Pacer
 from vgpu_kube.connection import KubeApi
+from vgpu_kube.documents import Document
 from vgpu_kube.errors import ApiRejected, ApiUnavailable
 from vgpu_state.claims import ClaimRecord, PreparedResult
 from vgpu_state.errors import PreconditionFailed
@@ -32,16 +33,27 @@ _REMEDY = "apply this version's RBAC rules and check your admission policies, or
 
 
 class UsagePublisher:
-    """Publishes the usage of each claim. `records` is a live view of the node's claims, and `socket` is the monitor's."""
+    """Publishes the usage of each claim. `records` is a live view of the node's claims, and `socket` is the monitor's.
 
-    def __init__(
-        self, api: KubeApi, recorder: Recorder, *, records: Mapping[ClaimUid, ClaimRecord], socket: Path, writes_per_minute: int
+    `devices` returns the devices in the node's ResourceSlices. It is called on another thread.
+    """
+
+    def __init__(  # noqa: PLR0913 - the last four are keyword-only
+        self,
+        api: KubeApi,
+        recorder: Recorder,
+        *,
+        records: Mapping[ClaimUid, ClaimRecord],
+        socket: Path,
+        writes_per_minute: int,
+        devices: Callable[[], Iterable[Document]] = tuple,
     ) -> None:
         self._api = api
         self._statuses = ClaimStatuses(api)
         self._recorder = recorder
         self._records = records
         self._socket = socket
+        self._devices = devices
         self._pacer = Pacer(writes_per_minute)
         self._invalid = Fault()
         self._denial = Fault()
@@ -78,7 +90,7 @@ class UsagePublisher:
 
     def _digest(self, document: bytes, records: Iterable[ClaimRecord], now_s: float) -> None:
         """Decodes the document for the pacer. It runs on a thread, because hundreds of claims take tens of milliseconds."""
-        self._pacer.observe(readings_by_claim(decode_usage(document), records), now_s)
+        self._pacer.observe(readings_by_claim(decode_usage(document), records, self._devices()), now_s)
 
     async def _write_due(self, records: Mapping[ClaimUid, ClaimRecord]) -> None:
         clock = asyncio.get_running_loop().time

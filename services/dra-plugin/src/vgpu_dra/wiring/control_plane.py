@@ -100,8 +100,7 @@ class ControlPlane:
 
     def show_devices(self) -> dict[str, object]:
         """For /debug/state: the capacities of each device in our ResourceSlices, and the attributes of the MIG devices."""
-        gpus = self._publisher.published.gpus if self._publisher.published else ()
-        devices = {device["name"]: device for group in gpus for device in group}
+        devices = {device["name"]: device for device in self._devices()}
         return {
             "published_capacities": {name: device.get("capacity", {}) for name, device in devices.items()},
             "published_mig_attributes": {name: device["attributes"] for name, device in devices.items() if "-mig-" in name},
@@ -186,8 +185,12 @@ class ControlPlane:
     async def publish_usage(self, records: Mapping[ClaimUid, ClaimRecord], monitor_socket: Path, *, per_minute: int) -> None:
         """Writes the usage of these claims to their status, until cancelled. Run it beside `serve`."""
         await UsagePublisher(
-            self._api, self.recorder, records=records, socket=monitor_socket, writes_per_minute=per_minute
+            self._api, self.recorder, records=records, socket=monitor_socket, writes_per_minute=per_minute, devices=self._devices
         ).serve()
+
+    def _devices(self) -> list[Document]:
+        published = self._publisher.published
+        return [device for group in published.gpus for device in group] if published else []
 
     async def _report_faults(self) -> None:
         reported: Faults[Reason] = Faults()

@@ -36,13 +36,17 @@ _NUMBERS = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClaimReading:
-    """One container's usage of one device. The pod is in the claim's namespace. `pod_uid` is "" if it is unknown."""
+    """One container's usage of one device. The pod is in the claim's namespace. `pod_uid` is "" if it is unknown.
+
+    `capacity_bytes` is the memory that the device publishes for shares, which tenants cannot read in the ResourceSlices.
+    """
 
     pod: str
     pod_uid: str
     container: str
     part: DeviceUsage
     has_exited: bool = False
+    capacity_bytes: int | None = None
 
 
 def encode_data(readings: Iterable[ClaimReading], *, time_s: float) -> bytes:
@@ -83,6 +87,7 @@ def _document(reading: ClaimReading) -> dict[str, Any]:
     part, names = reading.part, (*_TEXTS, *_FLAGS, *_NUMBERS, "extensions")
     fields = {name: getattr(part, name) for name in names if getattr(part, name) != getattr(_DEFAULTS, name)}
     fields |= {name: min(fields[name], _MAX_NUMBER) for name in _NUMBERS if name in fields}
+    fields |= {"capacity_bytes": reading.capacity_bytes} if reading.capacity_bytes else {}
     exited = {"has_exited": True} if reading.has_exited else {}
     return {"pod": reading.pod, "pod_uid": reading.pod_uid, "container": reading.container, **fields, **exited}
 
@@ -101,5 +106,6 @@ def _reading(doc: Mapping[str, Any]) -> ClaimReading:
         pod_uid=jsonshape.text(doc, "pod_uid"),
         container=jsonshape.text(doc, "container"),
         has_exited="has_exited" in doc and jsonshape.flag(doc, "has_exited"),
+        capacity_bytes=jsonshape.whole_or_none(doc, "capacity_bytes"),
         part=DeviceUsage(**fields, extensions=tuple(jsonshape.texts(doc, "extensions")) if "extensions" in doc else ()),
     )

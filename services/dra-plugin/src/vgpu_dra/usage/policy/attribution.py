@@ -6,6 +6,8 @@ import re
 from collections.abc import Iterable
 from dataclasses import replace
 
+from vgpu_kube.documents import Document
+from vgpu_kube.quantity import parse_quantity
 from vgpu_state import driver
 from vgpu_state.claims import ClaimRecord, ClaimState, PreparedHotplug, PreparedResult
 from vgpu_state.ids import ClaimUid
@@ -15,21 +17,31 @@ from vgpu_state.usage import NodeUsage
 _NAME = re.compile(r"[A-Za-z0-9.-]{0,253}")
 
 
-def readings_by_claim(use: NodeUsage, records: Iterable[ClaimRecord]) -> dict[ClaimUid, list[ClaimReading]]:
+def readings_by_claim(
+    use: NodeUsage, records: Iterable[ClaimRecord], devices: Iterable[Document] = ()
+) -> dict[ClaimUid, list[ClaimReading]]:
     """The readings of each prepared claim.
 
     A container's shares of one GPU are one part, which goes to the first of their claims. An extension has no readings, because
-    its target's part includes it. Each part gets the size of its GPU, because tenants cannot read ResourceSlices.
+    its target's part includes it. Each part gets the size of its GPU, and a share the capacity of its device among the published
+    `devices`, because tenants cannot read ResourceSlices.
     """
     by_name = {(record.claim.namespace, record.claim.name): record for record in records if _is_in_use(record)}
     readings: dict[ClaimUid, list[ClaimReading]] = {record.claim.uid: [] for record in by_name.values()}
     sizes = {gpu.uuid: gpu.memory_bytes or None for gpu in use.gpus}
+    shared = (device for device in devices if device.get("allowMultipleAllocations") and "memory" in device.get("capacity", ()))
+    capacities = {device["name"]: parse_quantity(device["capacity"]["memory"]["value"], field="memory") for device in shared}
     for containers, has_exited in ((use.containers, False), (use.exited, True)):
         for container, part in ((owner, part) for owner in containers for part in owner.parts):
             record = by_name.get((container.namespace, part.claim.partition(",")[0]))
             sized = replace(part, gpu_memory_bytes=sizes.get(part.gpu_uuid))
             reading = ClaimReading(
-                pod=container.pod, pod_uid=container.pod_uid, container=container.container, part=sized, has_exited=has_exited
+                pod=container.pod,
+                pod_uid=container.pod_uid,
+                container=container.container,
+                part=sized,
+                has_exited=has_exited,
+                capacity_bytes=capacities.get(part.device),
             )
             if record is not None and result_of(reading, record) is not None and _has_valid_names(reading):
                 readings[record.claim.uid].append(reading)
