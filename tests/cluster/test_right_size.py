@@ -169,7 +169,7 @@ def test_command_for_a_pod_that_ran_out_of_memory_grows_its_share(namespace, she
     why = partial(shell, "viewer", "kubectl vgpu why trainer")
     wait_until(lambda: "its share is 8Gi, and its peak usage is 3.0 GiB" in why(), "the claim's status has the peak")
 
-    (command,) = re.findall("11Gi fits that allocation; run `(.*)`", why())
+    (command,) = re.findall("11Gi fits that allocation; this was not checked against the room .*; run `(.*)`", why())
     recommend = partial(shell, "viewer", "kubectl vgpu recommend --min-observation 1s")
     assert f"    {command}" in recommend().splitlines()
     shell("editor", command)

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from vgpu_kubectl.features.recommend.command import recommend
 from vgpu_state.usage import ContainerUsage, DeviceUsage, encode_usage
-from vgpu_testkit.kubectl.documents import claim, our_pod
+from vgpu_testkit.kubectl.documents import claim, our_pod, share_device, slice_of
 from vgpu_testkit.kubectl.in_process import json_output
 from vgpu_testkit.kubectl.program import proxied
 from vgpu_testkit.kubectl.resizing import UID, extension_of_notebook, notebook
@@ -24,8 +24,15 @@ class Shares:
     def __init__(self, terminal):
         self.terminal, self.uses = terminal, []
         terminal.objects |= {"pods": [our_pod("monitor", node="node-a", port=9405)], "resourceclaims": []}
-        terminal.objects |= {"statefulsets": [], "deployments": [], "replicasets": []}
+        terminal.objects |= {"statefulsets": [], "deployments": [], "replicasets": [], "resourcequotas": []}
+        terminal.objects["namespaces"] = [{"metadata": {"name": "default"}}]
         self._web = self.controller("StatefulSet", "web")
+
+    def enlarge_gpu(self, gib):
+        """Publishes this much memory, and compute to match, as with oversubscription."""
+        device = share_device(3, gib=gib)
+        device["capacity"]["cores"]["value"] = str(gib * 100 // 80)
+        self.terminal.objects["resourceslices"] = [slice_of("node-a", device)]
 
     def controller(self, kind, name, *, limits=None, owner=None, **spec):
         """Adds one, and returns the reference to it."""

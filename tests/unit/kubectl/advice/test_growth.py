@@ -1,5 +1,7 @@
 """Advice that changes a pod template charges the budget for every replica, and for the rollout."""
 
+import re
+
 import pytest
 
 from vgpu_kubectl.features.resize.lasting import explain_change
@@ -12,13 +14,13 @@ from vgpu_testkit.kubectl.tenant import Tenant
 from vgpu_testkit.messages import Mentions
 
 ERROR = "torch.OutOfMemoryError: CUDA out of memory. Tried to allocate 18.00 GiB."  # 32Gi fit that
-ASK = "ask for a larger GPU budget, because with 4 replicas of deployment/api at this size, the namespace needs at least"
 SURGING = {"strategy": {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}}
 
 
 def replicas(terminal, *, running=4, memory="80Gi", **spec):
     """The Deployment `api` has four replicas of 8Gi. The first has run out of memory."""
     shares = Shares(terminal)
+    shares.enlarge_gpu(400)
     terminal.objects["namespaces"] = [
         {"metadata": {"name": "default", "labels": {"manager.nvidia.com/gpu-memory-budget": memory}}}
     ]
@@ -47,19 +49,25 @@ def of_resize(shares):
 class TestEachCommand:
     @pytest.mark.parametrize("running", [4, 1])
     def test_growth_of_all_replicas_must_fit(self, terminal, advice, running):
-        assert advice(replicas(terminal, running=running)) == Mentions(f"{ASK} 128Gi of its 80Gi", "memory: 32Gi")
+        assert advice(replicas(terminal, running=running)) == Mentions(
+            "at most 20Gi fits for each of 4 replicas: the namespace's GPU budget is 80Gi and would have to be 128Gi"
+        )
 
     def test_growth_that_just_fits_needs_no_budget(self, terminal, advice):
         text = advice(replicas(terminal, memory="128Gi"))
 
         assert ("memory: 32Gi" in text, "budget" in text) == (True, False)
 
-    def test_suggested_budget_includes_the_rollouts_surge(self, terminal, advice):
-        assert advice(replicas(terminal, **SURGING)) == Mentions(f"{ASK} 136Gi of its 80Gi, including one more pod")
+    def test_strategy_stays_if_the_budget_is_too_small_anyway(self, terminal, advice):
+        text = advice(replicas(terminal, **SURGING))
 
-    @pytest.mark.parametrize(("memory", "reason"), [("135Gi", "budget does not have it"), ("136Gi", "if the GPUs are full")])
-    def test_last_old_pod_must_fit_beside_the_new_ones(self, terminal, advice, memory, reason):
-        assert advice(replicas(terminal, memory=memory, **SURGING)) == Mentions(reason, "maxSurge: 0")
+        assert ("would have to be 128Gi" in text, "maxSurge" in text) == (True, False)
+
+    @pytest.mark.parametrize(("memory", "is_patched"), [("135Gi", True), ("160Gi", False)])
+    def test_last_old_pod_must_fit_beside_the_new_ones(self, terminal, advice, memory, is_patched):
+        text = advice(replicas(terminal, memory=memory, **SURGING))
+
+        assert ("memory: 32Gi" in text, "budget does not have it, so set maxSurge: 0" in text) == (True, is_patched)
 
     def test_resize_of_a_replica_ends_with_the_rollout(self, terminal, advice):
         shares = replicas(terminal, memory="128Gi")
@@ -83,17 +91,17 @@ class TestEachCommand:
         terminal.objects["resourceclaims"].append(extension)
         terminal.objects["pods"].append(companion)
 
-        assert advice(shares) == Mentions(f"{ASK} 138Gi of its 137Gi")
+        assert advice(shares) == Mentions("32512Mi")
 
 
 @pytest.mark.parametrize("advice", [of_recommend, of_why])
-@pytest.mark.parametrize(("memory", "is_blocked"), [("55Gi", True), ("56Gi", False)])
-def test_resize_that_the_budget_would_reject_says_so(terminal, advice, memory, is_blocked):
-    assert ("once the namespace has a larger GPU budget" in advice(replicas(terminal, memory=memory))) == is_blocked
+@pytest.mark.parametrize(("memory", "sizes"), [("49Gi", []), ("55Gi", ["31Gi"]), ("56Gi", ["32Gi"])])
+def test_resize_stays_within_the_budget(terminal, advice, memory, sizes):
+    assert re.findall(r"(?:--memory|resize it to) (\w+)", advice(replicas(terminal, memory=memory))) == sizes
 
 
 def test_why_prints_each_of_two_commands_on_its_own_line(terminal):
-    replicas(terminal, memory="200Gi", **SURGING)
+    replicas(terminal, memory="135Gi", **SURGING)
 
     lines = terminal.type("why", "api-0").stdout.splitlines()
 

@@ -23,6 +23,7 @@ def shares(terminal):
 
 
 def test_output_has_the_request_the_peak_the_size_what_it_frees_and_the_change(shares):
+    shares.enlarge_gpu(160)
     shares.add("web-0")
     shares.add("web-1", peak_gib=2)
     shares.add("notebook", gib=8, peak_gib=6, observed_s=4 * DAY, idle_s=3 * DAY)
@@ -36,6 +37,10 @@ def test_output_has_the_request_the_peak_the_size_what_it_frees_and_the_change(s
         "notebook  idle              8Gi, 30 %   6.0 GiB, 25 %  3d    stop        8Gi, 30 %",
         "tight     memory too tight  8Gi, 30 %   7.9 GiB, 25 %  -     10Gi, 30 %  -",
         "",
+        "tight: observed for 1d, 40m at its memory limit, 1m at its compute limit",
+        "  Without a restart: resize it to 10Gi.",
+        "    kubectl vgpu resize tight -n default --memory 10Gi",
+        "",
         "web-0: observed for 1d",
         "  With a restart: in statefulset/web, set `manager.nvidia.com/memory: 4Gi` in the limits of container main.",
         Mentions("Risk: a running pod stops first"),
@@ -46,10 +51,6 @@ def test_output_has_the_request_the_peak_the_size_what_it_frees_and_the_change(s
         "  Risk: the pod loses its files outside persistent volumes, and if a pending pod of any namespace takes its GPU, it "
         "cannot start until a GPU is free again.",
         "    kubectl delete pod/notebook -n default --timeout=5m",
-        "",
-        "tight: observed for 1d, 40m at its memory limit, 1m at its compute limit",
-        "  Without a restart: resize it to 10Gi.",
-        "    kubectl vgpu resize tight -n default --memory 10Gi",
         "",
         "Advice for 4 of 5 shares frees 80Gi, 30 %: 0.7 GPUs.",
         "TensorFlow fills any share by default, so it always looks tight: docs/use/right-size.md.",
@@ -94,7 +95,7 @@ def test_share_without_history_is_counted_with_the_reason(shares):
 
 
 def test_share_that_was_never_used_is_idle_and_gets_no_size(shares):
-    shares.add(peak_gib=0, compute_peak_percent=0, idle_s=DAY)
+    shares.add(peak_gib=0, compute_peak_percent=0, idle_s=2 * DAY)
 
     assert shares.advice() == {"notebook": ("idle", 40, 30, ["kubectl delete pod/notebook -n default --timeout=5m"])}
 
@@ -105,7 +106,7 @@ def test_only_idle_time_that_can_include_a_busy_neighbor_gets_a_warning(shares, 
 
     text = "\n".join(shares.lines())
 
-    assert ("kubectl delete pod/notebook" in text, "busy neighbor" in text) == (True, is_warned)
+    assert ("notebook  idle" in text, "busy neighbor" in text) == (True, is_warned)
 
 
 def test_claim_that_holds_all_compute_gets_fewer_cores(shares):
@@ -164,6 +165,7 @@ def test_new_replica_counts_with_its_peak(shares):
 
 
 def test_tight_replica_grows_now_and_in_its_controller(shares):
+    shares.enlarge_gpu(160)
     shares.add("web-0")
     shares.add("web-1", peak_gib=39)
 
@@ -171,9 +173,9 @@ def test_tight_replica_grows_now_and_in_its_controller(shares):
     assert shares.advice() == {"web-1": ("memory too tight", 47, 30, commands)}
 
 
-@pytest.mark.parametrize(("idle_s", "commands"), [(0, []), (DAY, ["kubectl scale statefulset/web -n default --replicas=0"])])
+@pytest.mark.parametrize(("idle_s", "commands"), [(0, []), (2 * DAY, ["kubectl scale statefulset/web -n default --replicas=0"])])
 def test_workload_is_stopped_only_if_all_replicas_are_idle(shares, idle_s, commands):
-    shares.add("web-0", peak_gib=30, idle_s=DAY)
+    shares.add("web-0", peak_gib=30, idle_s=2 * DAY)
     shares.add("web-1", peak_gib=30, idle_s=idle_s)
 
     assert shares.advice()["web-0"] == ("idle", 40, 30, commands)
@@ -187,7 +189,7 @@ def test_other_namespaces_need_the_flag(shares):
 
 
 def test_commands_act_on_the_selected_cluster(shares):
-    shares.add(peak_gib=30, idle_s=DAY)
+    shares.add(peak_gib=30, idle_s=2 * DAY)
 
     assert shares.advice("--context", "my test")["notebook"][3] == [
         "kubectl delete pod/notebook -n default --timeout=5m '--context=my test'"
@@ -209,12 +211,12 @@ def test_tenant_who_cannot_list_all_namespaces_is_told_so(shares):
 
 def test_idle_replica_beside_a_busy_one_frees_nothing(shares):
     shares.add("web-0", gib=8, peak_gib=6)
-    shares.add("web-1", gib=8, peak_gib=6, idle_s=DAY)
+    shares.add("web-1", gib=8, peak_gib=6, idle_s=2 * DAY)
     shares.add("notebook")
 
     lines = shares.lines()
 
-    assert lines[2] == "web-1     idle              8Gi, 30 %   6.0 GiB, 25 %  1d    8Gi, 30 %  -"
+    assert lines[2] == "web-1     idle              8Gi, 30 %   6.0 GiB, 25 %  2d    8Gi, 30 %  -"
     assert "Advice for 2 of 3 shares frees 36Gi: 0.2 GPUs." in lines
     assert shares.found()[1]["frees"] == {"memory_bytes": 0, "cores_percent": 0}
 
@@ -302,14 +304,15 @@ def _budget(shares, memory):
 @pytest.mark.parametrize(
     ("budget", "reason", "flags"),
     [
-        (None, "so if the GPUs are full,", ()),
-        ("131Gi", "so if the GPUs are full,", ()),
+        (None, "and the nodes do not have it, so", ()),
+        ("131Gi", "and the nodes do not have it, so", ()),
         ("130Gi", "and the namespace's GPU budget does not have it, so", ()),
         ("130Gi", "and the namespace's GPU budget does not have it, so", ("-A",)),
     ],
 )
 def test_deployment_that_keeps_its_old_pod_gets_another_strategy_first(shares, budget, reason, flags):
     _budget(shares, budget)
+    shares.enlarge_gpu(120)
     shares.add("api", gib=60, peak_gib=20.5, owner=shares.deployment("api"))
     shares.add("other", gib=46, peak_gib=40)
 
@@ -323,24 +326,26 @@ def test_deployment_that_keeps_its_old_pod_gets_another_strategy_first(shares, b
 
 
 def test_deployment_that_stops_an_old_pod_first_keeps_its_strategy(shares):
+    shares.enlarge_gpu(120)
     shares.add("api", owner=shares.deployment("api", replicas=4))
 
     assert [action["effect"] for action in shares.found()[0]["actions"]] == ["restart"]
 
 
 def test_growth_beyond_the_budget_does_not_stop_the_old_pod(shares):
-    _budget(shares, "46Gi")
+    _budget(shares, "43Gi")
     shares.add("api", peak_gib=39, owner=shares.deployment("api"))
 
-    assert shares.advice()["api"][3][1:] == [
-        Mentions("ask for a larger GPU budget, because with deployment/api at this size", "at least 87Gi of its 46Gi"),
-        "kubectl set resources deployment/api -n default -c main --limits=manager.nvidia.com/memory=47Gi",
+    assert shares.advice()["api"][3] == [
+        Mentions("make room, because at most 43Gi fits", "budget is 43Gi and would have to be 47Gi"),
+        "in deployment/api, set `manager.nvidia.com/memory: 47Gi` in the limits of container main",
     ]
 
 
 def _requests(shares, monkeypatch, deployments, *, forbidden=()):
     """The paths that `recommend -A` requests, and the controllers that get advice. `forbidden` cannot be listed."""
     paths, answer = [], ApiServer.answer
+    shares.enlarge_gpu(40 * deployments)
     for number in range(deployments):
         shares.add(f"api{number}", owner=shares.deployment(f"api{number}"))
     shares.publish()
@@ -356,7 +361,7 @@ def _requests(shares, monkeypatch, deployments, *, forbidden=()):
 def test_requests_do_not_grow_with_the_workloads(shares, monkeypatch, deployments):
     paths, controllers = _requests(shares, monkeypatch, deployments)
 
-    assert (len(paths), sum(path.endswith("/log") for path in paths), len(controllers)) == (35, 20, deployments)
+    assert (len(paths), sum(path.endswith("/log") for path in paths), len(controllers)) == (43, 20, deployments)
 
 
 @pytest.mark.parametrize(("deployments", "forbidden", "reads"), [(2, (), 4), (6, ("deployments", "replicasets"), 12)])

@@ -31,6 +31,7 @@ def llm(shares):
 
 
 def test_nearly_empty_gpus_get_a_share_and_idle_ones_a_stop(shares, llm):
+    shares.enlarge_gpu(160)
     shares.add("web-0", cores=10, **SMALL)
     shares.add("b", **WHOLE, **SMALL)
     shares.add("c", **WHOLE, peak_gib=70, compute_peak_percent=95, idle_s=3 * DAY)
@@ -44,11 +45,6 @@ def test_nearly_empty_gpus_get_a_share_and_idle_ones_a_stop(shares, llm):
         "llm-0  too large         whole GPU    3.0 GiB, 10 %  -     4Gi, 10 %  76Gi, 90 %",
         "web-0  memory too large  40Gi, 10 %   3.0 GiB, 10 %  -     4Gi, 10 %  36Gi",
         "",
-        "c: observed for 1d",
-        "  If it is no longer needed: delete pod c.",
-        Mentions("Risk"),
-        "    kubectl delete pod/c -n default --timeout=5m",
-        "",
         "b: observed for 1d",
         "  With a restart: replace the use of ResourceClaim b by `manager.nvidia.com/memory: 4Gi` in the limits of container "
         "main, and recreate pod b.",
@@ -59,13 +55,18 @@ def test_nearly_empty_gpus_get_a_share_and_idle_ones_a_stop(shares, llm):
         Mentions("Risk"),
         f"    {SET}4Gi",
         "",
+        "c: observed for 1d",
+        "  If it is no longer needed: delete pod c.",
+        Mentions("Risk"),
+        "    kubectl delete pod/c -n default --timeout=5m",
+        "",
         "web-0: observed for 1d",
         "  With a restart: in statefulset/web, set `manager.nvidia.com/memory: 4Gi` in the limits of container main.",
         Mentions("Risk"),
         f"    {SET.replace('llm', 'web')}4Gi",
         "",
         "Advice for 4 of 5 allocations frees 268Gi, 280 %: 3.2 GPUs.",
-        Mentions("full share, `manager.nvidia.com/memory: 80Gi`"),
+        Mentions("full share, `manager.nvidia.com/memory: 160Gi`"),
         "Unlike a whole GPU, a share has approximate compute limits and weaker isolation: docs/use/limits.md.",
         "vLLM, JAX and TensorFlow fill a whole GPU at startup, so it never looks too large: docs/use/right-size.md.",
     ]
@@ -128,10 +129,10 @@ def test_gpu_of_the_schedulers_claim_gets_the_added_line(shares, llm):
 
 
 @pytest.mark.parametrize(
-    ("idle_s", "commands", "gpus"), [(0, [], [0]), (DAY, ["kubectl delete pod/two -n default --timeout=5m"], [1, 1])]
+    ("idle_s", "commands", "gpus"), [(0, [], [0]), (2 * DAY, ["kubectl delete pod/two -n default --timeout=5m"], [1, 1])]
 )
 def test_container_with_two_gpus_is_only_ever_idle(shares, idle_s, commands, gpus):
-    pod, own = shares.add("two", **WHOLE, **SMALL, idle_s=DAY)
+    pod, own = shares.add("two", **WHOLE, **SMALL, idle_s=2 * DAY)
     results = own["status"]["allocation"]["devices"]["results"]
     results.append(results[0] | {"device": "gpu-4"})
     shares.use(pod, claim="two", device="gpu-4", **SMALL, idle_s=idle_s)
@@ -141,9 +142,9 @@ def test_container_with_two_gpus_is_only_ever_idle(shares, idle_s, commands, gpu
 
 
 def test_idle_mig_device_frees_its_part_and_a_replica_nothing(shares):
-    shares.add("mig", device="gpu-3-mig-19-0-1", memory_limit_bytes=10 * GIB, compute_limit_percent=14, idle_s=DAY)
-    shares.add_classic("sliced", replicas=1, idle_s=DAY)
-    _, own = shares.add("together", **WHOLE, **SMALL, idle_s=DAY)
+    shares.add("mig", device="gpu-3-mig-19-0-1", memory_limit_bytes=10 * GIB, compute_limit_percent=14, idle_s=2 * DAY)
+    shares.add_classic("sliced", replicas=1, idle_s=2 * DAY)
+    _, own = shares.add("together", **WHOLE, **SMALL, idle_s=2 * DAY)
     own["status"]["reservedFor"].append({"resource": "pods", "name": "other", "uid": "other"})
 
     assert [(share["pod"], share["kind"], share["gpu"], share["findings"], share["frees_gpus"]) for share in shares.found()] == [
@@ -154,7 +155,7 @@ def test_idle_mig_device_frees_its_part_and_a_replica_nothing(shares):
 
 
 def test_admin_access_holds_nothing(shares):
-    _, own = shares.add("exporter", **WHOLE, idle_s=DAY, has_admin_access=True)
+    _, own = shares.add("exporter", **WHOLE, idle_s=2 * DAY, has_admin_access=True)
     own["status"]["allocation"]["devices"]["results"][0]["adminAccess"] = True
 
     assert shares.lines() == [Mentions("No running pod has a GPU")]
@@ -170,7 +171,7 @@ def test_admin_access_holds_nothing(shares):
 )
 def test_cluster_that_cannot_serve_the_share_gets_only_idleness(shares, objects, note):
     shares.terminal.objects |= deepcopy(objects)
-    shares.add_classic("notebook", **SMALL, idle_s=DAY)
+    shares.add_classic("notebook", **SMALL, idle_s=2 * DAY)
 
     assert shares.advice() == {"notebook": ("idle", 80, 100, ["kubectl delete pod/notebook -n default --timeout=5m"])}
     assert shares.lines()[-1] == Mentions(note)

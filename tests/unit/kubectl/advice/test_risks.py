@@ -156,7 +156,7 @@ def test_recommend_prints_the_risk_between_the_change_and_its_command(shares):
 
 
 def test_risk_of_a_surging_deployment_is_in_its_strategy(shares):
-    shares.add("api", owner=shares.deployment("api"))
+    shares.add("api", gib=78, owner=shares.deployment("api"))
 
     assert actions(shares) == [(Mentions("stops first"), Mentions("kubectl patch")), ("", Mentions("kubectl set resources"))]
 
@@ -181,7 +181,7 @@ def test_live_resize_has_a_risk_only_if_it_shrinks(shares):
 
 
 def test_recommend_has_no_command_for_a_helm_release(shares):
-    shares.add("api", owner=shares.deployment("api"), observed_s=4 * DAY, idle_s=3 * DAY)
+    shares.add("api", gib=78, owner=shares.deployment("api"), observed_s=4 * DAY, idle_s=3 * DAY)
     shares.terminal.objects["deployments"][0]["metadata"] |= HELM
 
     found = [(action["effect"], action["change"], action["command"]) for action in shares.found()[0]["actions"]]
@@ -190,7 +190,7 @@ def test_recommend_has_no_command_for_a_helm_release(shares):
 
 
 def test_resize_names_the_strategy_and_its_risk_before_the_change(shares):
-    shares.add("api", owner=shares.deployment("api"))
+    shares.add("api", gib=78, owner=shares.deployment("api"))
     add_pending(shares.terminal, "batch")
 
     with opened_api(shares.terminal) as api:

@@ -69,7 +69,9 @@ def test_replicas_that_had_time_slices_get_shares_after_they_stop(switched):
     switched.deployment("gpu-0", "gpu-1", "", "", "", "")
 
     assert switched.why("Deployment/web")[1:] == [
-        Mentions("all its replicas fit once the running ones release", "first use the strategy Recreate", f"{SET}8Gi")
+        Mentions(
+            "all its replicas fit once the running ones release", "first: the rollout", "use the strategy Recreate", f"{SET}8Gi"
+        )
     ]
 
 

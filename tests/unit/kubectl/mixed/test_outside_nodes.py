@@ -97,19 +97,19 @@ def test_selftest_does_not_advise_labelling_a_node_of_the_plugin(mixed):
 
 
 @pytest.mark.parametrize(
-    ("taken_gib", "ending", "has_command"),
-    [(1, "that moves all 2 replicas to the pool", True), (75, "to the pool, which has room for only 1", False)],
+    ("taken_gib", "first", "has_command"),
+    [(1, [], True), (75, [Mentions("make room", "at most 2379Mi fits for each of 2 replicas")], False)],
 )
-def test_recommend_has_a_command_only_if_all_replicas_fit_into_the_pool(mixed, taken_gib, ending, has_command):
+def test_recommend_has_a_command_only_if_all_replicas_fit_into_the_pool(mixed, taken_gib, first, has_command):
     mixed.add_share(0, gib=79)
     mixed.add_share(1, gib=taken_gib)
     mixed.deployment("node-b", "node-b")
     measure(mixed, peak_gib=3)
 
-    action = recommended(mixed)["recommendations"][0]["actions"][-1]
+    *before, action = recommended(mixed)["recommendations"][0]["actions"]
 
-    assert action["change"] == Mentions("add `manager.nvidia.com/memory: 4Gi`")
-    assert (action["change"].endswith(ending), bool(action["command"])) == (True, has_command)
+    assert action["change"] == Mentions("add `manager.nvidia.com/memory: 4Gi`", "that moves all 2 replicas to the pool")
+    assert ([step["change"] for step in before], bool(action["command"])) == (first, has_command)
 
 
 def test_recommend_offers_a_full_share_to_a_pod_that_needs_its_gpu(mixed):

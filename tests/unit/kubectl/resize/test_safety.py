@@ -259,6 +259,7 @@ def test_other_shrinks_go_ahead(user: User, values: Object | None, warning: str,
 
 def test_controller_that_would_undo_the_size_is_named(user: User, gpu: CrowdedGpu, capsys: pytest.CaptureFixture[str]) -> None:
     _short_form(gpu)
+    gpu.show_capacity()
     gpu.notebook["metadata"]["ownerReferences"] = [{"kind": "Notebook", "name": "lab", "controller": True}]
 
     user.grow(24)

@@ -174,6 +174,7 @@ def test_last_error_counts():
 def reasons(terminal, status=RUNNING, log=PYTORCH, *, phase="Running", has_history=True, pod=None):
     """The messages about memory. The share has 8Gi, its peak is 3 GiB, and its GPU has 80 GiB."""
     pod = pod or notebook()
+    terminal.objects |= {"namespaces": [{"metadata": {"name": "default"}}], "resourcequotas": []}
     pod["status"] = {"phase": phase, "containerStatuses": [{"name": "main", **status}]}
     terminal.objects["pods"][1:2] = [pod, our_pod("dra-plugin", node="node-a", port=9401)]
     terminal.answers["/api/v1/namespaces/default/pods/notebook/log"] = (
@@ -219,9 +220,10 @@ def test_deployment_gets_the_strategy_that_needs_no_room_for_both_pods(terminal)
     owner = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": "web", "controller": True}
     pod["metadata"]["ownerReferences"] = [owner]
     terminal.objects["deployments"] = [{"metadata": {"namespace": "default", "name": "web", "uid": "web"}, "spec": {}}]
+    terminal.objects["resourceslices"][0]["spec"]["devices"][0]["capacity"]["memory"]["value"] = "16Gi"
 
     assert reasons(terminal, pod=pod)[2] == Mentions(
-        "before you change", "if the GPUs are full", "risk", "kubectl patch deployment/web"
+        "for the pod's replacements", "the nodes do not have it", "risk", "kubectl patch deployment/web"
     )
 
 
@@ -256,8 +258,12 @@ def test_share_that_has_grown_since_is_not_grown_again(terminal):
 @pytest.mark.parametrize(
     ("amount", "remedy"),
     [
-        ("70.00 GiB", "80Gi fits that allocation; run `kubectl vgpu resize notebook -n default --memory 80Gi`"),
-        ("1.25 TiB", "its GPU has only 80.0 GiB, so it needs a larger GPU or must use less memory"),
+        (
+            "70.00 GiB",
+            "88Gi fits that allocation, but the most that it can get is 80Gi; "
+            "run `kubectl vgpu resize notebook -n default --memory 80Gi`",
+        ),
+        ("1.25 TiB", Mentions("would not run; at most 80Gi fits: node-a, GPU 3, has 80Gi", "must use less memory")),
     ],
 )
 def test_size_stays_within_the_gpu(terminal, amount, remedy):

@@ -32,7 +32,7 @@ CAUSE = (
 ASK = "ask the cluster's operator, to whom `kubectl vgpu doctor` names them: docs/operate/overruns.md"
 OWN_FAULT = [Mentions("ran out of GPU memory", "its share is 8Gi"), Mentions("12Gi fits that allocation")]
 USES = "container main uses 24Gi of GPU memory, above its limit of 8Gi, so other containers on its GPU can run out of memory"
-SIZE = Mentions("29Gi fits that usage; run `kubectl vgpu resize web -n default --memory 29Gi`")
+SIZE = Mentions("29Gi fits that usage", "run `kubectl vgpu resize web -n default --memory 29Gi`")
 
 
 class Scene:
@@ -237,7 +237,7 @@ def test_offender_within_an_oversubscribed_share_gets_no_smaller_size(scene):
     overrun = Overrun(container="main", gpu_uuid=GPU, used_bytes=6 * GIB, limit_bytes=4 * GIB)
     scene.event(OVERRUN, 60, message=overruns.overrun_message(overrun, request_bytes=15 * GIB))
 
-    assert scene.why()[1] == Mentions("its share of 8Gi covers that usage", "only 4.0 GiB may be on it")
+    assert scene.why()[1] == Mentions("its share of 8Gi covers that usage", "only 4Gi may be on it")
 
 
 @pytest.mark.parametrize("has_restarted", [False, True])

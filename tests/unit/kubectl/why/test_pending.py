@@ -217,14 +217,11 @@ def test_request_that_cannot_be_evaluated_gets_no_advice(wanted: Object, fact: s
         (replace(FULL, hidden=frozenset({"resourceclaims"})), {}, "resourceclaims"),
     ],
 )
-def test_rule_that_is_not_modeled_leaves_the_facts_without_advice(cluster: Any, spec: Object, fact: str) -> None:
+def test_rule_that_is_not_modeled_is_named_with_the_advice(cluster: Any, spec: Object, fact: str) -> None:
     found = verdict(cluster, WANTED, **spec)
 
     assert (found.fits, found.fits_without) == (False, ())
-    assert found.reasons[1:] == [
-        "the matching GPUs are allocated to default/old, default/other",
-        Mentions("cannot evaluate", fact),
-    ]
+    assert found.reasons == [Mentions("it may fit on node-a", "without default/other", "not checked", fact)]
 
 
 def test_pod_whose_claim_does_not_exist_yet_gets_no_advice() -> None:

@@ -1,6 +1,7 @@
 """The table of released names that have been renamed or moved to another module. `importer` keeps them working."""
 
 _KUBECTL_ADAPTERS = "vgpu_kubectl.features.deprecated.adapters"
+_KUBECTL_SIZING = "vgpu_kubectl.features.deprecated.sizing"
 
 
 def _moved(module: str, names: str) -> str:
@@ -137,6 +138,7 @@ RENAMES: dict[str, str] = {
     "Source=vgpu_kubectl.model.source:GpuSource",
     "vgpu_kubectl.features.advice.lasting": "owner_of=vgpu_kube.fields:controller "
     + _moved(_KUBECTL_ADAPTERS, "find_lasting_change"),
+    "vgpu_kubectl.features.advice.rollout": _moved(_KUBECTL_SIZING, "NEEDS_BUDGET plan_room"),
     "vgpu_kubectl.features.diagnosis.pod": "reading_once=with_diagnosis_cache",
     "vgpu_kubectl.features.doctor.finding": "REINSTALL=vgpu_kubectl.model.installed.workloads:REINSTALL named=join_names",
     "vgpu_kubectl.features.doctor.nodes": "node_events=read_node_warnings "
@@ -158,6 +160,7 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.features.recommend.allocations": "Holding=PodAllocations Observed=ObservedAllocation "
     "find_holdings=find_pod_allocations",
     "vgpu_kubectl.features.recommend.notes": "MOST_LOGS=MAX_LOGS",
+    "vgpu_kubectl.features.recommend.plan": _moved(_KUBECTL_SIZING, "plan_workload"),
     "vgpu_kubectl.features.report.output": "shown=render_report",
     "vgpu_kubectl.features.report.policy.arguments": "Before=RelativeStart",
     "vgpu_kubectl.features.report.policy.charges": "Amount=MeasuredHours Holder=ContainerDevice Reading=UsageIntegrals",
@@ -165,6 +168,7 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.features.report.policy.spans": "shown_time=format_time",
     "vgpu_kubectl.features.report.prometheus": "TooLarge=QueryTooLarge",
     "vgpu_kubectl.features.report.reading": "Piece=SpanData",
+    "vgpu_kubectl.features.resize.lasting": _moved(_KUBECTL_SIZING, "read_budget"),
     "vgpu_kubectl.features.resize.policy.capacity": "ASK=DRY_RUN_ADVICE Free=FreeCapacity",
     "vgpu_kubectl.features.resize.policy.choice": "Choice=StepChooser listed=format_with_details",
     "vgpu_kubectl.features.resize.policy.obstacles": "NotAdded=ExtensionRejected",
@@ -196,7 +200,8 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.features.ui.unclaimed": "note_names=record_names",
     "vgpu_kubectl.features.ui.waiting": "note_claims=record_claims "
     + _moved("vgpu_kubectl.features.deprecated.waiting", "explain_waiting note_unserved"),
-    "vgpu_kubectl.features.why.advice": "Advice=RemovalAdvice plan_advice=plan_removal",
+    "vgpu_kubectl.features.why.advice": "Advice=RemovalAdvice plan_advice=plan_removal "
+    + _moved(_KUBECTL_ADAPTERS, "explain_holders"),
     "vgpu_kubectl.features.why.bound.termination": "Surroundings=NodeObstacles",
     "vgpu_kubectl.features.why.budgets": _moved("vgpu_kubectl.features.deprecated.budgets", "sum_budgets"),
     "vgpu_kubectl.features.why.devices.dynamic_mig": "closing_taints=blocking_taints explain_all=explain_allocation_mode_all",

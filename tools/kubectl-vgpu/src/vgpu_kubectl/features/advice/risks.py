@@ -17,6 +17,7 @@ _TAKEN = "if a pending pod of any namespace takes"
 OUTAGE = f"a running pod stops first, and {_TAKEN} its GPU, that replica is down until a GPU is free again"
 DELETION = f"the pod loses its files outside persistent volumes, and {_TAKEN} its GPU, it cannot start until a GPU is free again"
 SHRINKING = f"{_TAKEN} the released capacity, the share cannot grow back"
+MAY_NOT_START = "so a new pod may not start"
 # It precedes the command that labels a node for vgpu-manager.
 SECOND_STACK = "two stacks would allocate the same GPUs (docs/migrate/coexistence.md), so if no other serves that node"
 _MAX_NAMED = 3
@@ -42,8 +43,8 @@ def respect_manager(document: Document | None, edit: str, command: str) -> tuple
 
 
 def name_competitors(risk: str, competitors: Sequence[str]) -> str:
-    """Adds the names of the pending pods to a risk. An empty risk stays empty."""
-    if not (risk and competitors):
+    """Adds the names of the pending pods to a risk. One that does not depend on them stays as it is."""
+    if not (risk and competitors) or risk.endswith(MAY_NOT_START):
         return risk
     more = f" and {len(competitors) - _MAX_NAMED} more" if competitors[_MAX_NAMED:] else ""
     return f"{risk} (pending now: {', '.join(competitors[:_MAX_NAMED])}{more})"

@@ -1,4 +1,4 @@
-"""Plans what a rollout needs in order to complete: a strategy that stops old pods first, or a larger budget. Pure."""
+"""Plans the strategy that lets a rollout stop old pods first, and counts a workload's replicas. Pure."""
 
 from __future__ import annotations
 
@@ -7,14 +7,9 @@ import shlex
 from dataclasses import replace
 
 from vgpu_kube import fields
-from vgpu_kube.budgets import Amount
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.advice import risks, strategies
 from vgpu_kubectl.features.advice.changes import Controller, LastingChange
-from vgpu_kubectl.model.amounts import format_quantity
-from vgpu_kubectl.model.source import BudgetUse
-
-NEEDS_BUDGET = ", once the namespace has a larger GPU budget"
 
 
 def plan_strategy(controller: Controller | None, *, is_one_pod_enough: bool = True) -> LastingChange | None:
@@ -53,31 +48,6 @@ def plan_precaution(controller: Controller | None, *, is_budget_full: bool = Fal
         return None
     reason = "and the namespace's GPU budget does not have it, so" if is_budget_full else "so if the GPUs are full,"
     return replace(change, edit=f"the rollout of {controller} needs room for an old and a new pod, {reason} {change.edit}")
-
-
-def plan_room(
-    controller: Controller | None, use: BudgetUse | None, *, old: Amount, new: Amount, running: int = 1
-) -> LastingChange | None:
-    """Returns what must precede a change of each replica's charge from `old` to `new`, or None.
-
-    `use` omits the replicas' extensions, which end with their pods. `running` is the number of replicas that the caller knows.
-    """
-    if use is None:
-        return plan_precaution(controller)
-    count, budget = count_replicas(controller, running), use.budget
-    total = (use.taken + (new - old).times(count)).or_more(new.times(count))  # replicas that do not run are not charged yet
-    peak = (total + old).or_more(use.taken + new)  # beside the last old pod, or with the first new one
-    if budget.allows(total):
-        return plan_precaution(controller, is_budget_full=not budget.allows(peak))
-    needed, surge = (peak, ", including one more pod during the rollout") if plan_strategy(controller) else (total, "")
-    amounts = (
-        (needed.memory_bytes, budget.memory_bytes, format_quantity),
-        (needed.cores_percent, budget.cores_percent, "{} % compute".format),
-    )
-    lacking = (f"{show(amount)} of its {show(limit)}" for amount, limit, show in amounts if limit is not None and amount > limit)
-    subject = f"{count} replicas of {controller}" if count > 1 else controller or "the pod"
-    edit = f"ask for a larger GPU budget, because with {subject} at this size, the namespace needs at least"
-    return LastingChange(controller=str(controller or ""), edit=f"{edit} {' and '.join(lacking)}{surge}")
 
 
 def count_replicas(controller: Controller | None, running: int = 1) -> int:

@@ -10,6 +10,9 @@ from vgpu_state.objects.overruns import HEADROOM_PERCENT
 from vgpu_state.usage import DeviceUsage, PhysicalGpuUsage
 
 IDLE_S = 3600
+UNUSED_S = 30 * 3600
+"""The idle time after which a workload is not in daily use: from early on one evening to the end of the next."""
+_KEPT_FREE_BYTES = 1 << 30  # With less free memory, llama.cpp and Ollama silently move layers to the CPU.
 _MEMORY_STEP_BYTES = 1 << 30
 _CORES_STEP_PERCENT = 5
 
@@ -26,6 +29,16 @@ def is_idle(part: _Observed, *, after_s: float = IDLE_S) -> bool:
 def fitting_memory_bytes(used_bytes: int) -> int:
     """Returns the usage with headroom, in whole GiB."""
     return _with_headroom(used_bytes, _MEMORY_STEP_BYTES)
+
+
+def shrunk_memory_bytes(peak_bytes: int) -> int:
+    """Returns the size to which a share or GPU with this peak can shrink, in whole GiB. At least 1 GiB stays free."""
+    return max(fitting_memory_bytes(peak_bytes), -(-(peak_bytes + _KEPT_FREE_BYTES) // _MEMORY_STEP_BYTES) * _MEMORY_STEP_BYTES)
+
+
+def least_growth_bytes(limit_bytes: int) -> int:
+    """Returns the smallest size that is worth a restart if it is unknown how much a share lacks: a tenth more."""
+    return limit_bytes + limit_bytes // 10
 
 
 def fitting_cores_percent(used_percent: int) -> int:

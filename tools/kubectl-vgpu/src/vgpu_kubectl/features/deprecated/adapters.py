@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
+from itertools import chain
 
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.advice.changes import LastingChange, plan_change
@@ -16,8 +17,12 @@ from vgpu_kubectl.features.resize.policy.capacity import FreeCapacity
 from vgpu_kubectl.features.resize.policy.plan import Plan, plan_attach_with_obstacles
 from vgpu_kubectl.features.resize.policy.size import Size
 from vgpu_kubectl.features.resize.policy.target import Target
+from vgpu_kubectl.features.why.advice import gpu_holders
+from vgpu_kubectl.features.why.placement import NO_HOLDERS, Placement
+from vgpu_kubectl.features.why.snapshot import precedes
 from vgpu_kubectl.model.objects.names import DEFAULT_NAMESPACE
 from vgpu_kubectl.model.requests import DEFAULT_CLASSES, DeviceClassIndex, read_listed_classes
+from vgpu_kubectl.output.lists import listed
 from vgpu_kubectl.transport.api import Api
 
 PODS = f"/api/v1/namespaces/{DEFAULT_NAMESPACE}/pods"
@@ -28,7 +33,7 @@ _DEFECTS = "VgpuLibraryDefects"
 def find_lasting_change(
     api: Api, pod: Document, container: str, *, memory_bytes: int | None = None, cores_percent: int | None = None
 ) -> LastingChange:
-    """Deprecated: use `find_change` of `resize.lasting`, which also checks the budget."""
+    """Deprecated: use `find_change` of `resize.lasting`, which also checks that the size will run."""
     controller = find_controller(api, pod)
     change = plan_change(pod, controller, container, memory_bytes=memory_bytes, cores_percent=cores_percent)
     return for_cluster(api, pod, replace(change, first=plan_precaution(controller)))
@@ -51,3 +56,12 @@ def read_classes(documents: Iterable[Document]) -> DeviceClassIndex:
     """Deprecated: use `read_listed_classes`. Returns the listed classes, or those that we install if there are none."""
     classes = read_listed_classes(documents)
     return classes if classes.selectors else DEFAULT_CLASSES
+
+
+def explain_holders(placement: Placement) -> Iterator[str]:
+    """Deprecated: use `plan_removal`. Names the pods that hold the matching GPUs."""
+    holders = NO_HOLDERS.union(*(names for node in placement.eligible for names in chain(*gpu_holders(placement, node))))
+    if holders:
+        yield f"the matching GPUs are allocated to {listed(sorted(holders))}"
+    if old := [holder.name for node in placement.eligible for holder in node.pods if precedes(holder, placement.pod)]:
+        yield f"the rolling update of {placement.pod.workload} started it before stopping its predecessor {old[0]} (maxSurge)"

@@ -14,7 +14,9 @@ from vgpu_kube.fields import claim_names
 from vgpu_kubectl.features.advice.budgets import ChargeCalculator, parse_budgets
 from vgpu_kubectl.features.advice.competitors import read_unscheduled
 from vgpu_kubectl.features.advice.lasting import find_controller
+from vgpu_kubectl.features.why.reading import find_cluster_state
 from vgpu_kubectl.features.why.reports import quote
+from vgpu_kubectl.features.why.snapshot import Snapshot
 from vgpu_kubectl.features.why.tenant import limits, remedies, rollouts
 from vgpu_kubectl.features.why.tenant.view import NamespaceView
 from vgpu_kubectl.model.dra_objects import find_classes
@@ -22,9 +24,11 @@ from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
 
 
-def find_view(api: Api, pod: Document) -> NamespaceView:
-    """Returns the view of the pod's namespace, with the pod's controller."""
-    return replace(read_namespace(api, pod["metadata"]["namespace"]), controller=find_controller(api, pod))
+def find_view(api: Api, pod: Document, snapshot: Snapshot | None = None) -> NamespaceView:
+    """Returns the view of the pod's namespace, with the pod's controller. A `snapshot` saves reading the cluster again."""
+    namespace = pod["metadata"]["namespace"]
+    cluster = cache(lambda: find_cluster_state(api, namespace, snapshot))
+    return replace(read_namespace(api, namespace), controller=find_controller(api, pod), cluster=cluster)
 
 
 def read_namespace(api: Api, namespace: str) -> NamespaceView:

@@ -76,8 +76,11 @@ def read_error(api: Api, pod: Document, container: str, *, now: datetime | None 
     return None
 
 
-def plan_memory_bytes(error: OutOfMemory, *, limit_bytes: int, gpu_bytes: int | None) -> int:
-    """Returns the size of a share that fits the denied allocation, or the current limit if a larger one would not help."""
+def plan_memory_bytes(error: OutOfMemory, *, limit_bytes: int, gpu_bytes: int | None = None) -> int:
+    """Returns the size of a share that fits the denied allocation, or the current limit if a larger one would not help.
+
+    `gpu_bytes` is deprecated. It caps the size, but only `validate_size` knows whether a size will run.
+    """
     needed = error.needed_bytes(limit_bytes)
     if error.is_size_irrelevant or _has_room(error, limit_bytes):
         return limit_bytes
@@ -140,15 +143,14 @@ def _explain_size(container: Container, error: OutOfMemory, share: ContainerShar
             "docs/use/right-size.md#cuda-out-of-memory"
         )
         return
-    size = plan_memory_bytes(error, limit_bytes=share.limit_bytes, gpu_bytes=share.gpu_bytes)
-    if size <= share.limit_bytes:
-        yield f"its GPU has only {format_gib(share.gpu_bytes)}, so it needs a larger GPU or must use less memory"
-        return
+    size = plan_memory_bytes(error, limit_bytes=share.limit_bytes)
     amount = format_quantity(size)
     fits = (
         f"no amount was recognized in the log; try {amount}" if error.denied_bytes is None else f"{amount} fits that allocation"
     )
-    yield from explain_growth(container.api, container.pod, container.name, share, size, lead=fits)
+    yield from explain_growth(
+        container.api, container.pod, container.name, share, size, lead=fits, least_bytes=error.needed_bytes(share.limit_bytes)
+    )
 
 
 def _read_log(api: Api, pod: Document, query: dict[str, object]) -> OutOfMemory | None:

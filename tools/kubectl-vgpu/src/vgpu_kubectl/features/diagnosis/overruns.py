@@ -13,7 +13,7 @@ from vgpu_kubectl.features.advice import sizes
 from vgpu_kubectl.features.diagnosis.shares import ContainerShare, explain_growth, find_share
 from vgpu_kubectl.features.why.bound.cuda_errors import OutOfMemory
 from vgpu_kubectl.features.why.bound.overruns import PAGE, OverrunHistory, describe_excess, describe_usage, on_gpus
-from vgpu_kubectl.model.amounts import format_gib, format_quantity
+from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.objects.containers import is_oom_kill
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
@@ -153,9 +153,10 @@ def _explain_size(container: Container, overrun: Overrun) -> Iterator[str]:
     elif share.limit_bytes >= overrun.used_bytes:
         yield (
             f"its share of {format_quantity(share.limit_bytes)} covers that usage, so it has grown since, or the GPU is "
-            f"oversubscribed and only {format_gib(overrun.limit_bytes)} may be on it: {PAGE}"
+            f"oversubscribed and only {format_quantity(overrun.limit_bytes)} may be on it: {PAGE}"
         )
     else:
-        size = min(size, share.gpu_bytes // MIB * MIB) if share.gpu_bytes else size
         lead = f"{format_quantity(size)} fits that usage"
-        yield from explain_growth(container.api, container.pod, container.name, share, size, lead=lead)
+        yield from explain_growth(
+            container.api, container.pod, container.name, share, size, lead=lead, least_bytes=overrun.used_bytes
+        )

@@ -163,7 +163,8 @@ def _not_scheduled(pod: Document, claims: Sequence[Document], missing: Sequence[
     """Explains a pod without a node. An obstacle replaces the reasons about room, because their remedies would not help."""
     events = list(_events_of(pod["metadata"]["name"], api))
     warnings = scheduling_warnings(pod, (event for event in events if event.get("reason") not in preemption.REASONS))
-    snapshot, view = find_snapshot(api), find_view(api, pod)
+    snapshot = find_snapshot(api)
+    view = find_view(api, pod, snapshot)
     verdict = evaluate_pending(pod, claims, snapshot, view)
     obstacles, leaving = explain_missing_devices(api, pod, claims, snapshot), list(explain_leaving(pod, snapshot, view))
     if obstacles := obstacles or explain_limits(api, pod, claims, warnings=warnings, snapshot=snapshot, view=view):

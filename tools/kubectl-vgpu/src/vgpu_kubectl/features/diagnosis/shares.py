@@ -7,22 +7,26 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from vgpu_kube import fields
+from vgpu_kube.budgets import Amount
 from vgpu_kube.documents import Document
 from vgpu_kube.requests.topology import as_written
 from vgpu_kubectl.features.advice import sizes
-from vgpu_kubectl.features.advice.changes import with_flags
-from vgpu_kubectl.features.advice.rollout import NEEDS_BUDGET
-from vgpu_kubectl.features.resize.lasting import find_change, read_budget
+from vgpu_kubectl.features.advice.changes import LastingChange, plan_change, with_flags
+from vgpu_kubectl.features.advice.lasting import find_controller, for_cluster
 from vgpu_kubectl.features.resize.lookup import find_target
-from vgpu_kubectl.features.resize.policy.size import ZERO, Size
+from vgpu_kubectl.features.resize.policy.size import Size
 from vgpu_kubectl.features.resize.policy.target import Target
-from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
-from vgpu_kubectl.features.resize.suggestion import resize_command
-from vgpu_kubectl.model.amounts import quantity
+from vgpu_kubectl.features.resize.sizing import Resize, plan_sizing
+from vgpu_kubectl.features.why.reading import find_cluster_state
+from vgpu_kubectl.features.why.sizing.fit import TooLarge, with_verdict
+from vgpu_kubectl.features.why.sizing.proposal import propose_restart
+from vgpu_kubectl.model.amounts import format_quantity, quantity
 from vgpu_kubectl.model.services import read_uses
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed
 from vgpu_state.usage import DeviceUsage
+
+_MAKE_ROOM = "it needs more room first, or must use less memory"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,25 +66,38 @@ def find_share(api: Api, pod: Document, container: Document) -> ContainerShare |
 
 
 def explain_growth(  # noqa: PLR0913
-    api: Api, pod: Document, container: str, share: ContainerShare, size_bytes: int, *, lead: str
+    api: Api, pod: Document, container: str, share: ContainerShare, size_bytes: int, *, lead: str, least_bytes: int | None = None
 ) -> Iterator[str]:
-    """Yields the commands that give the running container this size, and its replacements. `lead` is the first clause."""
-    commands = [with_flags(command, api.kubectl_flags) for command in _resize_commands(share.target, size_bytes) if command]
-    held = share.target.shares if share.target else ()
-    written = [part.own for part in held if part.own != ZERO] or [Size(share.limit_bytes, 0)]
-    lasting = find_change(api, pod, container, RequestedTotals(size_bytes, None), written)
-    if not commands and not lasting.first:
-        yield f"{lead}; {lasting.clause}"
+    """Yields the commands that give the running container this size, and its replacements, or else the largest size that fits.
+
+    `lead` is the first clause. Without room for `size_bytes`, the commands have the largest size of at least `least_bytes`.
+    """
+    cluster, controller = find_cluster_state(api, pod["metadata"]["namespace"]), find_controller(api, pod)
+    restart = propose_restart(pod, controller, container, Amount(memory_bytes=size_bytes), cluster)
+    wanted = list(_resizes(share.target, size_bytes)) if share.target else []
+    sizing = plan_sizing(wanted, restart, cluster, least_bytes=least_bytes or sizes.least_growth_bytes(share.limit_bytes))
+    resizes, fit = [resize for resize in sizing.resizes if resize.command], sizing.restart
+    if (advised := min((resize.size.memory_bytes for resize in resizes), default=fit.size.memory_bytes)) < size_bytes:
+        lead += f", but the most that it can get is {format_quantity(advised)}"
+    change = plan_change(pod, controller, container, memory_bytes=fit.size.memory_bytes, cores_percent=None)
+    lasting = f"{fit}; {_MAKE_ROOM}" if isinstance(fit, TooLarge) else _steps(for_cluster(api, pod, with_verdict(change, fit)))
+    if not resizes:
+        yield f"{lead}{', but that would not run;' if isinstance(fit, TooLarge) else ';'} {lasting}"
         return
-    use = read_budget(api, pod["metadata"]["namespace"])
-    growth = Size(sum(max(size_bytes - part.limit.memory_bytes, 0) for part in held), 0)
-    condition = NEEDS_BUDGET if use and not use.budget.allows(use.taken + growth.amount) else ""
-    yield f"{lead}; run {' and '.join(f'`{command}`' for command in commands)}{condition}" if commands else lead
-    if lasting.first and (lasting.controller or not commands):
-        precaution = f"before you change {lasting.controller or 'the pod'}: {lasting.first.clause}"
-        yield f"{precaution}; then, for the pod's replacements: {lasting.clause}"
-    elif lasting.controller:
-        yield f"for the pod's replacements: {lasting.clause}"
+    commands = " and ".join(f"`{with_flags(resize.command, api.kubectl_flags)}`" for resize in resizes)
+    yield "; ".join(filter(None, (lead, resizes[0].caveat, f"run {commands}")))
+    if controller:
+        yield f"for the pod's replacements: {lasting}"
+
+
+def _resizes(target: Target, memory_bytes: int) -> Iterator[Resize]:
+    for share in target.shares:
+        if share.limit.memory_bytes < memory_bytes:
+            yield Resize(target, share, Size(memory_bytes, share.limit.cores_percent))
+
+
+def _steps(change: LastingChange) -> str:
+    return f"{change.first.clause}; then, {change.clause}" if change.first else change.clause
 
 
 def _limits(target: Target | None, parts: Sequence[DeviceUsage]) -> list[int]:
@@ -101,11 +118,3 @@ def _requested(api: Api, pod: Document, container: Document) -> Iterator[int]:
                 memory = fields.requested_capacity(fields.mapping(request, "exactly")).get("memory")
                 if memory and used[entry["name"]] in (None, request["name"]):
                     yield quantity(memory)
-
-
-def _resize_commands(target: Target | None, memory_bytes: int) -> Iterator[str]:
-    if target is None:
-        return
-    for share in target.shares:
-        if share.limit.memory_bytes < memory_bytes:
-            yield resize_command(target, share, Size(memory_bytes, share.limit.cores_percent))

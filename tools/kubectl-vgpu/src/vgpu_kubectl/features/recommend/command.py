@@ -6,7 +6,7 @@ import argparse
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, replace
-from functools import cache, partial
+from functools import partial
 
 from rich.console import RenderableType
 from rich.text import Text
@@ -15,16 +15,17 @@ from vgpu_kubectl.features.advice.changes import with_flags
 from vgpu_kubectl.features.advice.competitors import read_unscheduled
 from vgpu_kubectl.features.advice.lasting import for_cluster
 from vgpu_kubectl.features.advice.risks import Competitors, name_competitors
+from vgpu_kubectl.features.advice.sizes import IDLE_S, UNUSED_S
+from vgpu_kubectl.features.recommend.actions import plan_advice
 from vgpu_kubectl.features.recommend.allocations import Kind, ObservedAllocation
 from vgpu_kubectl.features.recommend.findings import Finding
 from vgpu_kubectl.features.recommend.logs import with_logs
 from vgpu_kubectl.features.recommend.notes import caveats, explain_inconclusive, shown_age, shown_count
-from vgpu_kubectl.features.recommend.plan import Action, Effect, Recommendation, is_only_stop, plan_workload
-from vgpu_kubectl.features.recommend.pool import with_moves
+from vgpu_kubectl.features.recommend.plan import Action, Effect, Recommendation, is_only_stop
 from vgpu_kubectl.features.recommend.reading import read_workloads
 from vgpu_kubectl.features.recommend.saturation import NEEDS_WEBHOOK, SaturatedGpu, describe, find_saturated
 from vgpu_kubectl.features.resize.policy.size import ZERO, Size, memory_quantity
-from vgpu_kubectl.features.why.reading import converts_short_form, find_snapshot
+from vgpu_kubectl.features.why.reading import converts_short_form, find_cluster_state
 from vgpu_kubectl.model.amounts import format_duration, format_gib, format_percent
 from vgpu_kubectl.output.tables import new_table
 from vgpu_kubectl.output.terminal.answer import CommandResult
@@ -41,20 +42,21 @@ _DEVICES = {Kind.GPU: "whole GPU", Kind.MIG: "MIG device", Kind.REPLICA: "shared
 
 
 def recommend(options: argparse.Namespace, api: Api) -> CommandResult:
-    """Returns the recommendations, those that free the most memory first."""
+    """Returns the recommendations, those that free the most memory first. Their actions are printed in the order to follow."""
     namespace = "" if options.all_namespaces else api.namespace
+    api = api.with_cache("pods", "resourceclaims", "resourceslices", "namespaces")
     workloads, notes = read_workloads(api, namespace, min_observed_s=options.min_observation)
     workloads = with_logs(api, workloads)
-    snapshot = cache(partial(find_snapshot, api))
-    planned = [advice for workload in workloads for advice in with_moves(plan_workload(workload), workload, snapshot)]
-    recommendations = sorted(
-        _for_cluster(planned, api), key=lambda advice: (-advice.frees.memory_bytes, advice.namespace, advice.pod)
+    unused_s = UNUSED_S if options.min_observation >= IDLE_S else 0  # A user who shortens the time gets what was requested.
+    planned = list(
+        _for_cluster(list(plan_advice(workloads, partial(find_cluster_state, api, namespace), unused_s=unused_s)), api)
     )
+    recommendations = sorted(planned, key=lambda advice: (-advice.frees.memory_bytes, advice.namespace, advice.pod))
     held = [observed for workload in workloads for observed in workload.allocations]
     notes = [*explain_inconclusive(held, options.min_observation), *notes, *caveats(recommendations, held)]
-    names = _names(recommendations, held, with_namespaces=not namespace)
+    names = partial(_names, held=held, with_namespaces=not namespace)
     shown: list[RenderableType] = (
-        [_table(recommendations, names), *_advice(recommendations, names), ""] if recommendations else []
+        [_table(recommendations, names(recommendations)), *_advice(planned, names(planned)), ""] if recommendations else []
     )
     saturated = list(find_saturated(workloads, partial(for_cluster, api), min_observed_s=options.min_observation))
     if saturated and converts_short_form(api) is False:
@@ -115,16 +117,25 @@ def _findings(advice: Recommendation) -> str:
 
 
 def _advice(recommendations: Sequence[Recommendation], names: Sequence[str]) -> Iterator[RenderableType]:
-    """Yields the actions of each recommendation. The change to a controller is printed once, for its first pod."""
+    """Yields the actions of each recommendation. The change to a controller is printed once, after the resizes of its pods."""
     printed: set[tuple[str, Action]] = set()
+    resized = (advice for advice in recommendations if any(action.effect is Effect.RESIZE for action in advice.actions))
+    last_resized = {(advice.namespace, action): advice for advice in resized for action in advice.actions}
     for advice, name in zip(recommendations, names, strict=True):
-        new = [action for action in advice.actions if action.effect is Effect.RESIZE or (advice.namespace, action) not in printed]
+        due = (action for action in advice.actions if last_resized.get((advice.namespace, action), advice) is advice)
+        new = [action for action in due if (advice.namespace, action) not in printed]
         printed.update((advice.namespace, action) for action in new)
         if new or not advice.actions:
             yield from ("", f"{name}: {_history(advice)}")
         if not advice.actions and Finding.IDLE in advice.findings:
-            yield f"  Other GPUs or shares of {advice.controller or 'the pod'} may be in use. It may need fewer replicas or GPUs."
+            yield _why_it_stays(advice)
         yield from _actions(new)
+
+
+def _why_it_stays(advice: Recommendation) -> str:
+    if (advice.idle_s or 0) < UNUSED_S:
+        return f"  It has been idle for less than {UNUSED_S // 3600} hours, so it may be in daily use."
+    return f"  Other GPUs or shares of {advice.controller or 'the pod'} may be in use. It may need fewer replicas or GPUs."
 
 
 def _saturation(saturated: Sequence[SaturatedGpu], *, with_namespaces: bool) -> Iterator[RenderableType]:

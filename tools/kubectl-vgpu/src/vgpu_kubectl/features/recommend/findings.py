@@ -29,15 +29,19 @@ class Finding(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Need:
-    """The size that a share needs: its limit, unless its history justifies another. A short history is not `is_conclusive`."""
+    """The size that a share needs: its limit, unless its history justifies another. A short history is not `is_conclusive`.
+
+    `least_bytes` is the memory without headroom, if an error shows it.
+    """
 
     size: Size
     is_conclusive: bool
     is_idle: bool = False
+    least_bytes: int | None = None
 
 
 def assess(share: Share, use: DeviceUsage | None, *, min_observed_s: float, gpu_bytes: int | None) -> Need:
-    """Derives a share's need from its usage. `gpu_bytes` is the largest possible share of the GPU, if known."""
+    """Derives a share's need from its usage. `gpu_bytes` is the GPU's total memory, if known."""
     if use is None or use.memory_peak_bytes is None:
         return Need(size=share.limit, is_conclusive=False)
     memory_bytes = _memory_bytes(share.limit.memory_bytes, use.memory_peak_bytes, gpu_bytes)
@@ -56,7 +60,7 @@ def assess_whole_gpu(limit: Size, use: DeviceUsage | None, *, min_observed_s: fl
     if use is None or not use.memory_peak_bytes or (peak := _compute_peak(use)) is None:
         return need
     cores = DEFAULT_CORES_PERCENT if peak <= DEFAULT_CORES_PERCENT else sizes.fitting_cores_percent(peak)
-    size = Size(sizes.fitting_memory_bytes(use.memory_peak_bytes), cores)
+    size = Size(sizes.shrunk_memory_bytes(use.memory_peak_bytes), cores)
     saves_memory = _is_saving(limit.memory_bytes, size.memory_bytes, _LEAST_SAVING.memory_bytes)
     saves_compute = _is_saving(limit.cores_percent, size.cores_percent, _LEAST_SAVING.cores_percent)
     return replace(need, size=size) if saves_memory and saves_compute else need
@@ -90,11 +94,12 @@ def _compute_peak(use: DeviceUsage) -> int | None:
 
 
 def _memory_bytes(limit: int, peak: int, gpu_bytes: int | None) -> int:
-    fitting = sizes.fitting_memory_bytes(peak)
     if peak * 100 >= limit * _TIGHT_PERCENT:
-        return max(min(fitting, gpu_bytes // GIB * GIB), limit) if gpu_bytes else fitting
+        is_full_share = gpu_bytes and sizes.least_growth_bytes(limit) > gpu_bytes
+        return limit if is_full_share else sizes.fitting_memory_bytes(peak)
+    shrunk = sizes.shrunk_memory_bytes(peak)
     # A program that has allocated nothing has not shown what it needs.
-    return fitting if peak and _is_saving(limit, fitting, _LEAST_SAVING.memory_bytes) else limit
+    return shrunk if peak and _is_saving(limit, shrunk, _LEAST_SAVING.memory_bytes) else limit
 
 
 def _cores_percent(share: Share, use: DeviceUsage) -> int:

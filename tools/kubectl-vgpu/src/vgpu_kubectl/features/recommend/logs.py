@@ -11,7 +11,7 @@ from vgpu_kubectl.features.diagnosis.out_of_memory import container_status, plan
 from vgpu_kubectl.features.diagnosis.overruns import exceeds_share, read_history
 from vgpu_kubectl.features.recommend.allocations import Kind, ObservedAllocation
 from vgpu_kubectl.features.recommend.notes import MAX_LOGS
-from vgpu_kubectl.features.recommend.plan import Workload, plan_workload
+from vgpu_kubectl.features.recommend.plan import Workload, plan_sizes
 from vgpu_kubectl.features.resize.policy.size import Size
 from vgpu_kubectl.features.why.bound.cuda_errors import OutOfMemory
 from vgpu_kubectl.transport.api import Api
@@ -62,9 +62,9 @@ def _candidates(workload: Workload) -> Iterator[tuple[tuple[bool, bool, int, int
     Any replica's error decides for all, so those without advice are candidates too.
     """
     freed: defaultdict[str, int] = defaultdict(int)
-    for advice in plan_workload(workload):
-        if advice.suggested.memory_bytes != advice.request.memory_bytes:
-            freed[advice.container] += advice.frees.memory_bytes
+    for held, size, _ in plan_sizes(workload):
+        if saved := held.share.limit.memory_bytes - size.memory_bytes:
+            freed[held.target.container] += max(saved, 0)
     relevant = (held for held in workload.allocations if held.target.container in freed or _has_crashed(held))
     containers = {held.container_key: held for held in relevant}
     for at, held in enumerate(containers.values()):
@@ -89,7 +89,9 @@ def _corrected(
             yield replace(held, has_run_out=False)
         else:
             size = _after_error(held, error, [sibling for sibling in allocations if sibling.container_key == held.container_key])
-            corrected = replace(held, need=replace(held.need, size=size), has_run_out=True)
+            needed = error.needed_bytes(held.share.limit.memory_bytes) or 0
+            least_bytes = needed if needed > held.share.limit.memory_bytes else None
+            corrected = replace(held, need=replace(held.need, size=size, least_bytes=least_bytes), has_run_out=True)
             if size.memory_bytes > held.share.limit.memory_bytes and _has_crashed(held):
                 # The error is evidence enough: a container in a crash loop never gets a long history.
                 use = held.last_use or DeviceUsage(gpu_uuid="", device=f"vgpu-{held.share.gpu}")
@@ -103,8 +105,7 @@ def _after_error(held: ObservedAllocation, error: OutOfMemory, of_container: Seq
     if held.kind is not Kind.SHARE or not held.target.shares:
         return limit
     largest = max(sibling.share.limit.memory_bytes for sibling in of_container)
-    gpu_bytes = max(filter(None, (sibling.gpu_bytes for sibling in of_container)), default=None)
-    memory_bytes = plan_memory_bytes(error, limit_bytes=largest, gpu_bytes=gpu_bytes)
+    memory_bytes = plan_memory_bytes(error, limit_bytes=largest)
     if memory_bytes <= largest:
         memory_bytes = max(held.need.size.memory_bytes, limit.memory_bytes)
     return Size(memory_bytes, max(held.need.size.cores_percent, limit.cores_percent))

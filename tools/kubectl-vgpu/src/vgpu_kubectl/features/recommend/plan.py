@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
 from enum import StrEnum
+from typing import NamedTuple
 
-from vgpu_kube.pods.short_form import DEFAULT_CORES_PERCENT
-from vgpu_kubectl.features.advice import changes, risks
+from vgpu_kubectl.features.advice import changes
 from vgpu_kubectl.features.advice.changes import Controller, LastingChange
-from vgpu_kubectl.features.advice.rollout import NEEDS_BUDGET, plan_room
+from vgpu_kubectl.features.advice.sizes import is_idle
 from vgpu_kubectl.features.recommend.allocations import Kind, ObservedAllocation
 from vgpu_kubectl.features.recommend.findings import Finding, findings_of
-from vgpu_kubectl.features.resize.policy.size import MINIMUM, ZERO, Size, memory_quantity
-from vgpu_kubectl.features.resize.suggestion import resize_command
+from vgpu_kubectl.features.resize.policy.size import MINIMUM, ZERO, Size
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.model.source import BudgetUse
 from vgpu_state.usage import DeviceUsage
@@ -77,26 +76,42 @@ class Recommendation:
     age_s: int | None
 
 
-def plan_workload(workload: Workload) -> Iterator[Recommendation]:
-    """Yields the recommendations. One manifest sizes all replicas and all GPUs of a container, so the largest need decides."""
-    is_all_idle = all(held.need.is_idle for held in workload.allocations)
+class Suggestion(NamedTuple):
+    """The size that an allocation needs, and the size `for_all` replicas in its manifest."""
+
+    held: ObservedAllocation
+    size: Size
+    for_all: Size
+
+
+def plan_sizes(workload: Workload) -> Iterator[Suggestion]:
+    """Yields the sizes, unchecked. One manifest sizes all replicas and all GPUs of a container, so the largest need decides."""
     largest, instead_of_gpu = _largest_needs(workload.allocations), _shares_instead_of_gpus(workload.allocations)
     for held in workload.allocations:
         if held.use is None or not (held.need.is_conclusive or held.need.is_idle):
             continue
-        suggested = held.share.limit
-        actions: list[Action] = []
+        size = for_all = held.share.limit
         if held.need.is_conclusive and held.target.shares:
             for_all = largest[held.target.container] if held.share.own != ZERO else held.need.size
-            suggested = _suggested(held, for_all)
-            actions += _sizing(held, suggested, for_all, workload)
-        elif held.need.is_conclusive and (share := instead_of_gpu.get(held.target.container)):
-            suggested = share
-            actions += _sharing(held, share, workload)
-        if is_all_idle:
-            actions.append(_stop(held, workload.controller))
-        if findings := findings_of(held.share.limit, suggested, is_idle=held.need.is_idle):
-            yield _recommendation(held, held.use, findings, suggested, (str(workload.controller or ""), tuple(actions)))
+            size = _suggested(held, for_all)
+        elif held.need.is_conclusive:
+            size = for_all = instead_of_gpu.get(held.target.container, size)
+        yield Suggestion(held, size, for_all)
+
+
+def plan_recommendations(
+    workload: Workload, sized: Iterable[tuple[ObservedAllocation, Size, Sequence[Action]]], *, unused_s: float
+) -> Iterator[Recommendation]:
+    """Yields the recommendations for these sizes and their actions. A workload that was idle for `unused_s` can stop."""
+    is_unused = all(held.need.is_idle and held.use and is_idle(held.use, after_s=unused_s) for held in workload.allocations)
+    for held, size, actions in sized:
+        stop = [as_action(Effect.STOP, changes.plan_stop(held.target.pod, workload.controller))] if is_unused else []
+        if held.use and (findings := findings_of(held.share.limit, size, is_idle=held.need.is_idle)):
+            yield _recommendation(held, held.use, findings, size, (str(workload.controller or ""), (*actions, *stop)))
+
+
+def as_action(effect: Effect, change: LastingChange) -> Action:
+    return Action(effect=effect, change=change.edit, command=change.command, risk=change.risk)
 
 
 def is_only_stop(findings: tuple[Finding, ...], actions: Sequence[Action]) -> bool:
@@ -109,7 +124,7 @@ def _largest_needs(allocations: Sequence[ObservedAllocation]) -> dict[str, Size]
     largest: dict[str, Size] = {}
     for held in allocations:
         if held.target.shares and held.share.own != ZERO:
-            largest[held.target.container] = _larger(largest.get(held.target.container, ZERO), _without_minimums(held))
+            largest[held.target.container] = largest.get(held.target.container, ZERO).or_more(_without_minimums(held))
     return largest
 
 
@@ -118,7 +133,7 @@ def _shares_instead_of_gpus(allocations: Sequence[ObservedAllocation]) -> dict[s
     devices = [held for held in allocations if not held.target.shares]
     largest: dict[str, Size] = {}
     for held in devices:
-        largest[held.target.container] = _larger(largest.get(held.target.container, ZERO), held.need.size)
+        largest[held.target.container] = largest.get(held.target.container, ZERO).or_more(held.need.size)
     for held in devices:
         if held.need.size == held.share.limit or not largest.get(held.target.container, ZERO).fits_in(held.share.limit):
             largest.pop(held.target.container, None)
@@ -138,62 +153,7 @@ def _suggested(held: ObservedAllocation, for_all: Size) -> Size:
     tight.
     """
     need, own = held.need.size, held.share.own
-    return _larger(need, Size(min(for_all.memory_bytes, own.memory_bytes), min(for_all.cores_percent, own.cores_percent)))
-
-
-def _sizing(held: ObservedAllocation, suggested: Size, for_all: Size, workload: Workload) -> Iterator[Action]:
-    target, own, controller = held.target, held.share.limit_with([]), workload.controller
-    if suggested == held.share.limit:
-        return
-    live = _larger(suggested, own)
-    if command := resize_command(target, held.share, live):
-        risk = "" if held.share.limit.fits_in(live) else risks.SHRINKING
-        use = workload.budget
-        is_blocked = not risk and use and not use.budget.allows(use.taken + live.amount - held.share.limit.amount)
-        change = f"resize it to {_changed(held.share.limit, live)}{NEEDS_BUDGET if is_blocked else ''}"
-        yield Action(effect=Effect.RESIZE, change=change, command=command, risk=risk)
-    is_enough = command and controller is None and live == suggested
-    if own != ZERO and for_all != own and not is_enough:
-        lasting = changes.plan_change(
-            target.pod,
-            controller,
-            target.container,
-            memory_bytes=None if for_all.memory_bytes == own.memory_bytes else for_all.memory_bytes,
-            cores_percent=None if for_all.cores_percent == own.cores_percent else for_all.cores_percent,
-        )
-        yield from _restart(held, lasting, for_all, workload)
-
-
-def _sharing(held: ObservedAllocation, share: Size, workload: Workload) -> Iterator[Action]:
-    cores = None if share.cores_percent == DEFAULT_CORES_PERCENT else share.cores_percent
-    pod, container = held.target.pod, held.target.container
-    lasting = changes.plan_share(pod, workload.controller, container, memory_bytes=share.memory_bytes, cores_percent=cores)
-    return _restart(held, lasting, share, workload)
-
-
-def _restart(held: ObservedAllocation, lasting: LastingChange, size: Size, workload: Workload) -> Iterator[Action]:
-    """Yields the change, after whatever the new pod needs in order to start. A device plugin's GPU is not charged to a budget."""
-    count, is_charged = len(held.target.shares) or 1, held.use is not None and not held.use.resource
-    new, old = (share.amount.times(count) for share in (size, held.share.limit_with([]) if is_charged else ZERO))
-    extensions = sum((extension.size for replica in workload.allocations for extension in replica.share.extensions), ZERO)
-    use = workload.budget and replace(workload.budget, taken=workload.budget.taken - extensions.amount)
-    running = len({replica.target.name for replica in workload.allocations})
-    if first := plan_room(workload.controller, use, old=old, new=new, running=running):
-        yield _action(Effect.PREPARE, first)
-    yield _action(Effect.RESTART, lasting)
-
-
-def _action(effect: Effect, change: LastingChange) -> Action:
-    return Action(effect=effect, change=change.edit, command=change.command, risk=change.risk)
-
-
-def _changed(before: Size, after: Size) -> str:
-    memory = [memory_quantity(after.memory_bytes)] if after.memory_bytes != before.memory_bytes else []
-    return " and ".join([*memory, f"{after.cores_percent} % compute"] if after.cores_percent != before.cores_percent else memory)
-
-
-def _stop(held: ObservedAllocation, controller: Controller | None) -> Action:
-    return _action(Effect.STOP, changes.plan_stop(held.target.pod, controller))
+    return need.or_more(Size(min(for_all.memory_bytes, own.memory_bytes), min(for_all.cores_percent, own.cores_percent)))
 
 
 def _recommendation(
@@ -238,7 +198,3 @@ def _freed_gpus(held: ObservedAllocation, kept: Size) -> float | None:
         min(max(size.memory_bytes / held.gpu_bytes, size.cores_percent / WHOLE_PERCENT), 1) for size in (held.share.limit, kept)
     )
     return round(max(before - after, 0.0), 2)
-
-
-def _larger(first: Size, second: Size) -> Size:
-    return Size(max(first.memory_bytes, second.memory_bytes), max(first.cores_percent, second.cores_percent))

@@ -4,29 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
 
 from vgpu_kube import fields
-from vgpu_kube.budgets import is_allocated
 from vgpu_kube.documents import Document
-from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.features.advice import risks
-from vgpu_kubectl.features.advice.budgets import parse_budgets, sum_charges
 from vgpu_kubectl.features.advice.changes import LastingChange, plan_change
-from vgpu_kubectl.features.advice.lasting import find_controller, find_controllers, for_cluster
-from vgpu_kubectl.features.advice.rollout import plan_room
+from vgpu_kubectl.features.advice.lasting import find_controller, for_cluster
 from vgpu_kubectl.features.resize.policy.plan import Change, Plan
 from vgpu_kubectl.features.resize.policy.size import MINIMUM, ZERO, Size
 from vgpu_kubectl.features.resize.policy.target import Share, Target
 from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
-from vgpu_kubectl.model.requests import DEFAULT_CLASSES
-from vgpu_kubectl.model.source import BudgetUse
+from vgpu_kubectl.features.why.reading import find_cluster_state
+from vgpu_kubectl.features.why.sizing.fit import validate_size, with_verdict
+from vgpu_kubectl.features.why.sizing.proposal import propose_restart
 from vgpu_kubectl.transport.api import Api
-from vgpu_kubectl.transport.errors import ApiFailed, Forbidden, NotFound
+from vgpu_kubectl.transport.errors import ApiFailed
 
 
 def explain_change(api: Api, target: Target, wanted: RequestedTotals) -> str:
-    return f"to get this size with a new pod, {_instruction(_find(api, target, wanted))}"
+    return f"to get this size with a new pod, {_instruction(find_change(api, target.pod, target.container, wanted))}"
 
 
 def warnings(api: Api, target: Target, plan: Plan) -> Iterator[str]:
@@ -43,40 +39,18 @@ def warnings(api: Api, target: Target, plan: Plan) -> Iterator[str]:
                 controller = find_controller(api, target.pod)
                 yield f"{controller} replaces this pod without the attached GPU; to keep it, add a claim to its pod template"
             else:
-                lasting = _find(api, target, _to_keep(share, change, len(plan.keep) + bool(plan.add)))
+                lasting = find_change(api, target.pod, target.container, _to_keep(share, change, len(plan.keep) + bool(plan.add)))
                 yield f"{lasting.controller} replaces this pod at its original size; to keep the new one, {_instruction(lasting)}"
 
 
-def find_change(api: Api, pod: Document, container: str, wanted: RequestedTotals, sizes: Sequence[Size]) -> LastingChange:
-    """Plans the change that gives the pod's replacements these totals. `sizes` are the container's shares in its manifest."""
-    controller, memory, cores = find_controller(api, pod), wanted.memory_bytes, wanted.cores_percent
-    old = sum(sizes, ZERO)
-    new = sum((Size(memory or size.memory_bytes, cores or size.cores_percent) for size in sizes), ZERO)
-    use = read_budget(api, pod["metadata"]["namespace"], replaced=pod)
-    first = plan_room(controller, use, old=old.amount, new=new.amount)
-    change = plan_change(pod, controller, container, memory_bytes=memory, cores_percent=cores)
-    return for_cluster(api, pod, replace(change, first=first))
-
-
-def read_budget(api: Api, namespace: str, *, replaced: Document | None = None) -> BudgetUse | None:
-    """Returns the budget with a lower bound of its usage. It omits the extensions of `replaced` and of its fellow replicas."""
-    with suppress(Forbidden, NotFound):
-        for budget in parse_budgets([api.get(f"/api/v1/namespaces/{namespace}")]):
-            claims = list(filter(is_allocated, api.list_all("resourceclaims", namespace=namespace)))
-            targets = [target.pod.name if (target := target_of_claim(claim)) else "" for claim in claims]
-            omitted = _replica_names(api, replaced, set(targets)) if replaced and any(targets) else ()
-            charged = (claim for claim, name in zip(claims, targets, strict=True) if name not in omitted)
-            return sum_charges([budget], charged, (), DEFAULT_CLASSES, ())[0]
-    return None
-
-
-def _replica_names(api: Api, pod: Document, candidates: set[str]) -> set[str]:
-    """Returns the name of `pod`, and those of the candidates that have its topmost controller."""
-    listed = api.in_full().list_all("pods", namespace=pod["metadata"]["namespace"])
-    pods = [pod, *(other for other in listed if other["metadata"]["name"] in candidates)]
-    names = [other["metadata"]["name"] for other in pods]
-    workloads = [str(controller or name) for controller, name in zip(find_controllers(api, pods), names, strict=True)]
-    return {name for name, workload in zip(names, workloads, strict=True) if workload == workloads[0]}
+def find_change(api: Api, pod: Document, container: str, wanted: RequestedTotals, sizes: Sequence[Size] = ()) -> LastingChange:
+    """Plans the change that gives the pod's replacements these totals. It has no command if they would not run."""
+    del sizes  # The pod's claims have them.
+    controller = find_controller(api, pod)
+    cluster = find_cluster_state(api.with_cache("resourceslices"), pod["metadata"]["namespace"])
+    fit = validate_size(propose_restart(pod, controller, container, wanted.applied_to(ZERO).amount, cluster), cluster)
+    change = plan_change(pod, controller, container, memory_bytes=wanted.memory_bytes, cores_percent=wanted.cores_percent)
+    return for_cluster(api, pod, with_verdict(change, fit))
 
 
 def _to_keep(share: Share, change: Change, extensions: int) -> RequestedTotals:
@@ -87,10 +61,6 @@ def _to_keep(share: Share, change: Change, extensions: int) -> RequestedTotals:
     return RequestedTotals(
         after.memory_bytes if has_memory or not has_cores else None, after.cores_percent if has_cores else None
     )
-
-
-def _find(api: Api, target: Target, wanted: RequestedTotals) -> LastingChange:
-    return find_change(api, target.pod, target.container, wanted, [share.own for share in target.shares if share.own != ZERO])
 
 
 def _instruction(change: LastingChange) -> str:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import shlex
+from dataclasses import astuple
 
 from vgpu_kubectl.features.resize.policy.plan import plan_resize
 from vgpu_kubectl.features.resize.policy.size import Size, memory_quantity
 from vgpu_kubectl.features.resize.policy.target import Share, Target, containers_of
+from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.transport.errors import Rejected
 
@@ -19,8 +21,7 @@ def resize_command(target: Target, share: Share, size: Size) -> str:
     leaves_no_compute = share.own.cores_percent >= WHOLE_PERCENT  # An extension needs a core too.
     if size == share.limit or (leaves_no_compute and not size.fits_in(share.limit)):
         return ""
-    memory_bytes = None if size.memory_bytes == share.limit.memory_bytes else size.memory_bytes
-    cores_percent = None if size.cores_percent == share.limit.cores_percent else size.cores_percent
+    memory_bytes, cores_percent = astuple(changed_totals(share.limit, size))
     try:
         plan_resize(target, None, gpu=share.gpu, memory_bytes=memory_bytes, cores_percent=cores_percent)
     except Rejected:
@@ -34,3 +35,11 @@ def resize_command(target: Target, share: Share, size: Size) -> str:
     }
     words = (word for flag, value in flags.items() if value is not None for word in (flag, str(value)))
     return shlex.join(("kubectl", "vgpu", "resize", target.name, *words))
+
+
+def changed_totals(before: Size, after: Size) -> RequestedTotals:
+    """Returns those amounts of `after` that differ."""
+    return RequestedTotals(
+        None if after.memory_bytes == before.memory_bytes else after.memory_bytes,
+        None if after.cores_percent == before.cores_percent else after.cores_percent,
+    )

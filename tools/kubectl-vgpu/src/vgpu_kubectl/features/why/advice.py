@@ -43,15 +43,6 @@ def plan_removal(placement: Placement, view: NamespaceView | None = None) -> Rem
     return _advice(placement, *removal, _explain_importance(pod, *removal)) if removal else None
 
 
-def explain_holders(placement: Placement) -> Iterator[str]:
-    """Names the pods that hold the matching GPUs, for a pod that gets no advice."""
-    holders = NO_HOLDERS.union(*(names for node in placement.eligible for names in chain(*_gpu_holders(placement, node))))
-    if holders:
-        yield f"the matching GPUs are allocated to {listed(sorted(holders))}"
-    if old := [holder.name for node in placement.eligible for holder in node.pods if precedes(holder, placement.pod)]:
-        yield f"the rolling update of {placement.pod.workload} started it before stopping its predecessor {old[0]} (maxSurge)"
-
-
 def explain_priority(placement: Placement, pod: Document) -> Iterator[str]:
     """Yields a message if the pod's owner may expect it to preempt the holders of DRA devices."""
     if pod["spec"].get("preemptionPolicy") == "Never":
@@ -67,7 +58,8 @@ def _singletons(pods: Iterator[Pod]) -> list[Names]:
     return [frozenset((pod.name,)) for pod in pods]
 
 
-def _gpu_holders(placement: Placement, node: Node) -> list[list[Names]]:
+def gpu_holders(placement: Placement, node: Node) -> list[list[Names]]:
+    """Returns the holders of each matching device of the node, and of each extended resource that it lacks."""
     lacking = [name for name in placement.lacking(node) if name in placement.resources]
     return [
         *placement.holders_by_device(node),
@@ -77,7 +69,7 @@ def _gpu_holders(placement: Placement, node: Node) -> list[list[Names]]:
 
 def _least_important(placement: Placement) -> tuple[Node, Names] | None:
     """Selects pods as preemption does: it minimizes their highest priority, and then their number."""
-    holders = cache(lambda node: _gpu_holders(placement, node))
+    holders = cache(lambda node: gpu_holders(placement, node))
     priorities = {holder.name: holder.priority for node in placement.eligible for holder in node.pods if holder.priority}
     levels = sorted({0, *priorities.values()})
 

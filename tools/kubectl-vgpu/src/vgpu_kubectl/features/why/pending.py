@@ -203,13 +203,16 @@ def _explain_unseen(placement: Placement, claims: Sequence[Document], view: Name
     pod = placement.document
     if impossible := list(unknowns.explain_impossible(placement)):
         return impossible
-    smaller = _explain_smaller(placement, view) if scheduler_message.lacks_gpus(pod) else ()
-    return [*scheduler_message.explain_rejection(pod, claims, view), *smaller]
+    reasons = scheduler_message.explain_rejection(pod, claims, view)
+    return [*reasons, *(_explain_smaller(placement, view, reasons) if scheduler_message.lacks_gpus(pod) else ())]
 
 
-def _explain_smaller(placement: Placement, view: NamespaceView | None) -> list[str]:
-    """Explains how the pod can request less during a shortage of GPUs."""
-    return [*resources.explain_short_form(placement.document), *explain_share(placement, view)]
+def _explain_smaller(placement: Placement, view: NamespaceView | None, said: Sequence[str]) -> list[str]:
+    """Explains how the pod can request less during a shortage of GPUs. It does not repeat a remedy that was `said`."""
+    limits = list(resources.explain_short_form(placement.document))
+    if limits and (remedy := remedies.explain_oversized(placement.document, view)) and all(remedy not in text for text in said):
+        limits.insert(0, remedy)
+    return [*limits, *explain_share(placement, view)]
 
 
 def _evaluate_room(placement: Placement, view: NamespaceView | None, *, can_advise: bool) -> Verdict:
@@ -225,20 +228,19 @@ def _evaluate_room(placement: Placement, view: NamespaceView | None, *, can_advi
         return Verdict(reasons=[f"it cannot be scheduled to any GPU node ({named}){remedy}"], fits=False)
     reasons, holders = _explain_shortage(placement), tuple[str, ...]()
     if can_advise and (removal := advice.plan_removal(placement, view)):
-        if unchecked:
-            reasons += [*advice.explain_holders(placement), f"{unknown}, so it is unknown whether freeing a GPU would help"]
-        else:
-            reasons[-1] += f"; it would fit on {removal.place} without {', '.join(removal.holders)}"
-            if removal.cause:
-                reasons.append(removal.cause)
-            holders = removal.holders
+        caveat = f" (not checked: {', '.join(unchecked)})" if unchecked else ""
+        reasons[-1] += (
+            f"; it {'may' if unchecked else 'would'} fit on {removal.place} without {', '.join(removal.holders)}{caveat}"
+        )
+        reasons += filter(None, [removal.cause])
+        holders = () if unchecked else removal.holders
         reasons += advice.explain_priority(placement, pod)
     reasons[1:1] = explain_stopped_plugins(placement, view.flags if view else ())  # only three reasons are printed
     reasons[:0] = shares.explain_drivers(placement)
     reasons += [*admin.explain_busy(placement), *dynamic_mig.explain_room(placement)]
     reasons += [*shares.explain_unavailable(placement), *shares.explain_disks(placement), *_explain_excluded(placement, view)]
     if _is_short_of_gpus(placement):
-        reasons += _explain_smaller(placement, view)
+        reasons += _explain_smaller(placement, view, reasons)
     if holders and placement.requests and "devicetaintrules" in placement.snapshot.hidden:
         reasons.append("this assumes that no DeviceTaintRule applies; you lack permission to list them")
     return Verdict(reasons=reasons, fits=False, fits_without=holders)

@@ -12,25 +12,27 @@ from vgpu_kube.extension import target_of_claim
 from vgpu_kube.fields import claim_names
 from vgpu_kube.pods import short_form
 from vgpu_kube.requests.asked import Kind, common_kind
-from vgpu_kube.scheduling.allocator import allocate
+from vgpu_kube.scheduling.allocator import allocate, allocate_uses
 from vgpu_kube.scheduling.capacity import ZERO
 from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import obstacle, selects_node
-from vgpu_kubectl.features.why.snapshot import Node, Snapshot, holders_of, read_pod
+from vgpu_kube.scheduling.volumes import is_accessible
+from vgpu_kubectl.features.why.snapshot import AllocatedClaim, Node, Snapshot, holders_of, read_pod
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.model.requests import extended_claim, parse_claim
 from vgpu_state import driver
 
 Names = frozenset[str]
 NO_HOLDERS: Names = frozenset()
+_REPLICA = "a replica"  # the name of the simulated pods, which no real pod has
 
 
 class Placement:
     """An unscheduled pod in a cluster. `gone` are holders that count as deleted.
 
     `nodes` are those that could serve it. `excluded` maps those that it cannot use to the reason. `eligible` are the others.
-    `closed` are those that its claims exclude, whatever it tolerates. `document` is the pod's object.
+    `closed` are those that its claims or volumes exclude, whatever it tolerates. `document` is the pod's object.
     `needed` are the holders on which the pod depends: users of its own claims, and a companion's target.
     """
 
@@ -56,6 +58,7 @@ class Placement:
             for node in snapshot.nodes
             if node.name and ((has_devices and node.devices) or any(map(node.allocatable.get, self.resources)))
         ]
+        self._volumes = snapshot.find_volumes(pod) or ()
         self.closed = {node: reason for node in self.nodes if (reason := next(self._claim_obstacles(claims, node), None))}
         reasons = {node: obstacle(pod, node.document) or self.closed.get(node) for node in self.nodes}
         self.excluded = {node: reason for node, reason in reasons.items() if reason}
@@ -63,6 +66,16 @@ class Placement:
 
     def fits(self, node: Node, gone: Names = NO_HOLDERS) -> bool:
         return not self.lacking(node, gone) and self.allocate(node, gone) is not None
+
+    def fill(self, node: Node, gone: Names = NO_HOLDERS) -> Iterator[Node]:
+        """Adds replicas of the pod to a copy of the node while one fits, and yields the node for each."""
+        node, replica = replace(node, holdings=list(node.holdings), pods=list(node.pods)), replace(self.pod, name=_REPLICA)
+        while not self.lacking(node, gone) and (
+            uses := allocate_uses(self.claims_on(node), node.devices, allocations_on(node, gone))
+        ):
+            node.holdings.append(AllocatedClaim(claim=_REPLICA, holders=frozenset((_REPLICA,)), allocations=tuple(uses)))
+            node.pods.append(replica)
+            yield node
 
     def has_gpus(self, node: Node) -> bool:
         """Returns whether the pod fits, ignoring CPU, memory and other native resources."""
@@ -123,6 +136,9 @@ class Placement:
                 yield f"its claims are on {', '.join(sorted(others))}"
             elif not selects_node(fields.allocation(claim).get("nodeSelector"), node.document):
                 yield f"its claim {claim['metadata']['name']} is allocated on another node"
+        for volume in self._volumes:
+            if not is_accessible(volume, node.document):
+                yield f"its PersistentVolume {volume['metadata']['name']} cannot be used there"
         kinds = (common_kind(alternative.asked for alternative in request) for claim in self.claims for request in claim)
         if Kind.HOTPLUG in kinds and not any(device.id.device == driver.HOTPLUG_DEVICE for device in node.devices):
             # The class comes with components/gpu-hotplug, so that is installed if the user can see the class.

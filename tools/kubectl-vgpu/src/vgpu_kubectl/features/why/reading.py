@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
+from vgpu_kube.scheduling import volumes
 from vgpu_kube.scheduling.allocator import DISTINCT_DEVICES_SINCE, FREE_ADMIN_ACCESS_SINCE
 from vgpu_kube.scheduling.defects import LEAKING_RELEASE, parse_release
 from vgpu_kube.scheduling.devices import read_devices
 from vgpu_kubectl.features.advice import unconverted
+from vgpu_kubectl.features.advice.budgets import ChargeCalculator, parse_budgets
+from vgpu_kubectl.features.why.sizing.state import ClusterState, Namespace, rank_nodes
 from vgpu_kubectl.features.why.snapshot import Snapshot, read_nodes
 from vgpu_kubectl.model.dra_objects import find_classes, find_taint_rules
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
+
+_ByNamespace = dict[str, dict[str, Document]]
 
 _MUTATORS = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
 
@@ -35,7 +41,61 @@ def find_snapshot(api: Api) -> Snapshot:
         converts_legacy_names=_has_entry(api, unconverted.LEGACY),
         converts_short_form=converts_short_form(api),
         find_unconverted_cause=partial(find_unconverted_cause, api),
+        find_volumes=partial(_find_volumes, api, cache(partial(_read_by_namespace, api, ""))),
     )
+
+
+def find_cluster_state(api: Api, scope: str, snapshot: Snapshot | None = None) -> ClusterState:
+    """Reads what sizes are checked against, for the pods of the namespace `scope`, or of all if it is ""."""
+
+    def slices() -> Iterator[Document]:
+        yield from api.in_full().list_everywhere("resourceslices")
+
+    snapshot = snapshot or find_snapshot(api)
+    calculator = ChargeCalculator(snapshot.classes, slices())
+    lists = {kind: _read_by_namespace(api, scope, kind) for kind in ("pods", "resourceclaims", "resourcequotas", "namespaces")}
+
+    @cache
+    def namespace(name: str) -> Namespace:
+        found = {kind: (objects or {}).get("" if kind == "namespaces" else name, {}) for kind, objects in lists.items()}
+        return Namespace(
+            pods=[pod for pod in found["pods"].values() if not fields.has_terminated(pod)],
+            claims=found["resourceclaims"],
+            find_template=lambda template: (templates() or {}).get(name, {}).get(template),
+            budget=next(parse_budgets(filter(None, [found["namespaces"].get(name)])), None),
+            quotas=list(found["resourcequotas"].values()),
+            calculator=calculator,
+            hidden=frozenset(kind for kind, objects in lists.items() if objects is None),
+        )
+
+    templates = cache(partial(_read_by_namespace, api, scope, "resourceclaimtemplates"))
+    return ClusterState(snapshot=snapshot, free_bytes=rank_nodes(snapshot), namespace=namespace)
+
+
+def _read_by_namespace(api: Api, scope: str, resource: str) -> _ByNamespace | None:
+    """Returns the objects by namespace and name, or None if the user cannot read them."""
+    objects: _ByNamespace = {}
+    with suppress(Forbidden, NotFound):
+        if scope and resource == "namespaces":
+            return {"": {scope: api.get(f"/api/v1/namespaces/{scope}")}}
+        for document in api.in_full().list_all(resource, namespace=scope):
+            objects.setdefault(document["metadata"].get("namespace", ""), {})[document["metadata"]["name"]] = document
+        return objects
+    return None
+
+
+def _find_volumes(api: Api, read: Callable[[str], _ByNamespace | None], pod: Document) -> list[Document] | None:
+    """Returns the pod's PersistentVolumes. None if one is hidden, is not bound yet, or serves only one pod at a time."""
+    if "nodes" in api.hidden:
+        return None
+    bound = []
+    for name in volumes.claim_names(pod):
+        claim = fields.mapping(read("persistentvolumeclaims") or {}, pod["metadata"]["namespace"], name, "spec")
+        volume = fields.mapping(read("persistentvolumes") or {}, "", claim.get("volumeName", ""))
+        if not volume or "ReadWriteOncePod" in fields.sequence(claim, "accessModes"):
+            return None
+        bound.append(volume)
+    return bound
 
 
 def _find_version(api: Api) -> Document:

@@ -60,7 +60,10 @@ class Node:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Snapshot:
-    """The state of the cluster. `hidden` has the resources that the user cannot list. A `converts_` field is None if unknown."""
+    """The state of the cluster. `hidden` has the resources that the user cannot list. A `converts_` field is None if unknown.
+
+    `find_volumes` returns a pod's PersistentVolumes, or None unless they alone decide where its storage lets it run.
+    """
 
     nodes: Sequence[Node]
     classes: DeviceClassIndex
@@ -73,6 +76,7 @@ class Snapshot:
     find_unconverted_cause: Callable[[unconverted.Converter, Document], unconverted.Cause] = field(
         default=partial(unconverted.find_cause, configuration=None, labels={}), compare=False
     )
+    find_volumes: Callable[[Document], Sequence[Document] | None] = field(default=lambda _pod: None, compare=False)
 
 
 def read_nodes(

@@ -27,6 +27,10 @@ class Size:
         """Its charge against a budget."""
         return Amount(memory_bytes=self.memory_bytes, cores_percent=self.cores_percent)
 
+    def or_more(self, other: Size) -> Size:
+        """Returns the larger memory and the larger compute of the two sizes."""
+        return Size(max(self.memory_bytes, other.memory_bytes), max(self.cores_percent, other.cores_percent))
+
     def fits_in(self, other: Size) -> bool:
         return self.memory_bytes <= other.memory_bytes and self.cores_percent <= other.cores_percent
 

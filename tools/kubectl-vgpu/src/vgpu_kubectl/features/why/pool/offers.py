@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from functools import partial
 
+from vgpu_kube.budgets import Amount
 from vgpu_kube.pods import short_form
 from vgpu_kubectl.features.advice.risks import workloads_of
 from vgpu_kubectl.features.advice.rollout import count_replicas
 from vgpu_kubectl.features.why.placement import NO_HOLDERS, Names, Placement
 from vgpu_kubectl.features.why.pool.room import SharePool
+from vgpu_kubectl.features.why.sizing.fit import TooLarge
 from vgpu_kubectl.features.why.snapshot import full_name
 from vgpu_kubectl.features.why.tenant import remedies
 from vgpu_kubectl.features.why.tenant.view import NamespaceView, plain_gpu_containers
@@ -47,7 +50,7 @@ class _ShareOffers:
         self._has_device_plugin = any(node.allocatable.get(WHOLE_GPU_RESOURCE) for node in placement.snapshot.nodes)
 
     def without_checking(self) -> str:
-        gib = _EXAMPLES_GIB[0]
+        gib = self._first_accepted(_EXAMPLES_GIB)
         shares = f"shares for all {self._replicas} replicas, which move to their nodes," if self._replicas > 1 else "shares"
         return f"if the cluster has {shares} and one of {gib}Gi is enough, {self._change(gib * GIB)}"
 
@@ -63,8 +66,7 @@ class _ShareOffers:
         lead = f"if a share of {gib}Gi is enough, all its replicas fit once the running ones release their whole GPUs"
         if view.controller.kind != "Deployment":
             return f"{lead}; {self._change(gib * GIB)}; then delete the running pods"
-        recreation = remedies.stop_predecessors(self._pod, view, is_one_pod_enough=False)
-        return f"{lead}; {f'first {recreation}; then, ' if recreation else ''}{self._change(gib * GIB)}"
+        return f"{lead}; {self._change(gib * GIB)}"
 
     def obstacle(self) -> str:
         smallest, count = _EXAMPLES_GIB[-1], self._placement.resources[WHOLE_GPU_RESOURCE]
@@ -92,10 +94,16 @@ class _ShareOffers:
         return ""
 
     def _largest_example(self, *, gone: Names = NO_HOLDERS) -> int | None:
-        fitting = (
+        fitting = [
             gib for gib in _EXAMPLES_GIB if self._pool.count_fitting(self._replicas, gib * GIB, gone=gone) == self._replicas
-        )
-        return next(fitting, None)
+        ]
+        return self._first_accepted(fitting) if fitting else None
+
+    def _first_accepted(self, examples_gib: Sequence[int]) -> int:
+        """Returns the first size that is not known to be too large. If all are, the advice for the first says why."""
+        validate = partial(remedies.validate_share, self._pod, plain_gpu_containers(self._pod)[0], self._view)
+        accepted = (gib for gib in examples_gib if not isinstance(validate(Amount(memory_bytes=gib * GIB)), TooLarge))
+        return next(accepted, examples_gib[0])
 
     def _replica_names(self) -> Names:
         view = self._view

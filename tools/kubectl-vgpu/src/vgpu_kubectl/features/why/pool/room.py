@@ -4,23 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import chain, islice
 
 from vgpu_kube.documents import Document
 from vgpu_kube.pods import short_form
 from vgpu_kube.scheduling.allocator import Undecided
-from vgpu_kube.scheduling.claims import DeviceUse
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.features.why.placement import NO_HOLDERS, Names, Placement
-from vgpu_kubectl.features.why.snapshot import AllocatedClaim, Node, Snapshot
+from vgpu_kubectl.features.why.snapshot import Snapshot
 from vgpu_kubectl.features.why.tenant import taints
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_state import driver
 
 _SHARES = "vgpu-manager"
-_REPLICA = "a replica"  # the holder of the simulated claims, which is no pod's name
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,7 +44,7 @@ class SharePool:
             if node not in placement.excluded or taints.plan_tolerations(self.pod, [node.document])
         )
         with suppress(Undecided):
-            return len(list(islice(chain.from_iterable(_fill(placement, node, gone) for node in nodes), replicas)))
+            return len(list(islice(chain.from_iterable(placement.fill(node, gone) for node in nodes), replicas)))
         return 0
 
     def devices_by_node(self) -> Iterator[list[PoolDevice]]:
@@ -64,13 +62,3 @@ class SharePool:
         rules = {name: self.pod["spec"].get(name) for name in ("nodeSelector", "affinity", "tolerations")}
         spec = {**rules, "containers": [{"resources": {"requests": requests}}]}
         return Placement({"metadata": {}, "spec": spec}, [claim], self.snapshot)
-
-
-def _fill(placement: Placement, node: Node, gone: Names) -> Iterator[Node]:
-    """Adds replicas to a copy of the node while one fits, and yields the node for each."""
-    node, (request,) = replace(node, holdings=list(node.holdings), pods=list(node.pods)), placement.requests
-    while not placement.lacking(node, gone) and (devices := placement.allocate(node, gone)):
-        uses = tuple(DeviceUse(device=device.id, consumed=request.consumption(device) or {}) for device in devices)
-        node.holdings.append(AllocatedClaim(claim=_REPLICA, holders=frozenset((_REPLICA,)), allocations=uses))
-        node.pods.append(placement.pod)
-        yield node

@@ -16,16 +16,17 @@ from vgpu_kube.quantity import round_up_to_mib
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kube.share_size import MIN_MEMORY_BYTES
 from vgpu_kubectl.features.advice.budgets import ChargeCalculator, charged_claims
-from vgpu_kubectl.features.advice.risks import workloads_of
-from vgpu_kubectl.features.advice.rollout import count_replicas
 from vgpu_kubectl.features.why.snapshot import full_name
 from vgpu_kubectl.features.why.tenant import denials, remedies, rollouts
-from vgpu_kubectl.features.why.tenant.view import NamespaceView, gpu_requests, plain_gpu_containers, short_forms
+from vgpu_kubectl.features.why.tenant.quotas import claim_usage as claim_usage
+from vgpu_kubectl.features.why.tenant.quotas import pod_usage as pod_usage
+from vgpu_kubectl.features.why.tenant.quotas import resource_of_key
+from vgpu_kubectl.features.why.tenant.view import NamespaceView, gpu_requests, plain_gpu_containers, share_containers, short_forms
 from vgpu_kubectl.model.amounts import format_quantity, quantity
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.requests import DeviceClassIndex
 from vgpu_kubectl.output.lists import listed
-from vgpu_state.units import GIB, MIB
+from vgpu_state.units import GIB
 
 BUDGET = "the GPU budget of its namespace"
 # The API server's messages. Source: Kubernetes, apiserver/pkg/admission/plugin: resourcequota and webhook/errors.
@@ -115,38 +116,12 @@ def exceeded_quota(quota: Document, wanted: Mapping[str, int], view: NamespaceVi
     live = (pod for pod in view.pods() if not fields.has_terminated(pod))
     usage = {pod["metadata"]["name"]: pod_usage(pod) + claim_usage(view.claims_of(pod)) for pod in live}
     for key, limit in (quota["spec"].get("hard") or {}).items():
-        resource = key.removeprefix("requests.").removeprefix("count/")
-        if key.removeprefix("limits.") in short_form.NAMES.all:
-            resource = key.removeprefix("limits.")
+        resource = resource_of_key(key)
         holders = {name: amounts[resource] for name, amounts in usage.items() if amounts[resource]}
         used = quantity(fields.mapping(status, "used").get(key, 0))
         if requested := wanted.get(resource):
             excesses.append(Excess(resource=resource, requested=requested, used=used, limit=quantity(limit), holders=holders))
     return [excess for excess in excesses if not excess.fits_without()]
-
-
-def pod_usage(pod: Document) -> Counter[str]:
-    """Returns what a pod or template counts against quotas on pods and GPUs. The short form counts its total over all GPUs."""
-    usage = Counter({name: int(n) for name, n in pod_requests(pod).items() if "/" in name and name not in short_form.NAMES.all})
-    for limits in short_forms(pod).values():
-        count = quantity(short_form.written_count(limits))
-        if not short_form.written_limits(pod):  # the conversion will remove it
-            usage[WHOLE_GPU_RESOURCE] -= quantity(str(limits.get(WHOLE_GPU_RESOURCE, 0)))
-        usage[short_form.COUNT] += count
-        usage[short_form.MEMORY] += count * quantity(str(limits[short_form.MEMORY]))
-        usage[short_form.CORES] += count * quantity(str(limits.get(short_form.CORES, short_form.DEFAULT_CORES_PERCENT)))
-    return usage + Counter(pods=1)
-
-
-def claim_usage(claims: Sequence[Document]) -> Counter[str]:
-    """Returns what the claims count against quotas.
-
-    Source: Kubernetes, pkg/quota/v1/evaluator/core/resource_claims.go.
-    """
-    usage = Counter({"resourceclaims.resource.k8s.io": len(claims)})
-    for asked in gpu_requests(claims):
-        usage[f"{asked.device_class}.deviceclass.resource.k8s.io/devices"] += asked.count
-    return usage
 
 
 def explain_excess(
@@ -191,19 +166,16 @@ def _shrink(excesses: Sequence[Excess], pod: Document, claims: Sequence[Document
     """Yields the remedy with the largest share that fits, if the pod has a single request for shares."""
     counts = [asked.count for asked in gpu_requests(claims)]
     counts = counts or [quantity(short_form.written_count(limits)) for limits in short_forms(pod).values()]
-    users = [container["name"] for container in pod["spec"]["containers"] if fields.mapping(container, "resources").get("claims")]
-    users = users or list(short_forms(pod))
+    users = share_containers(pod)
     if len(counts) != 1 or len(users) != 1 or not counts[0]:
         return
     least = {short_form.MEMORY: MIN_MEMORY_BYTES, short_form.CORES: 1}
     free: dict[str, int] = {}
     for excess in excesses:
-        free[excess.resource] = min(_per_replica(excess, pod, view) // counts[0], free.get(excess.resource, excess.limit))
+        free[excess.resource] = min(excess.free // counts[0], free.get(excess.resource, excess.limit))
     if all(resource in least and amount >= least[resource] for resource, amount in free.items()):
-        memory = free.get(short_form.MEMORY, 0)
-        memory -= memory % (GIB if memory >= GIB else MIB)
-        change = remedies.resize(pod, users[0], view, memory_bytes=memory or None, cores_percent=free.get(short_form.CORES))
-        yield f"if a smaller share is enough, {change}"
+        most = Amount(memory_bytes=free.get(short_form.MEMORY, 0), cores_percent=free.get(short_form.CORES, 0))
+        yield from remedies.smaller_share(pod, users[0], view, most)
 
 
 def _share_instead(excesses: Sequence[Excess], pod: Document, view: NamespaceView) -> Iterator[str]:
@@ -216,14 +188,7 @@ def _share_instead(excesses: Sequence[Excess], pod: Document, view: NamespaceVie
         or any(excess.resource != short_form.MEMORY for excess in excesses)
     ):
         return
-    free = min(_per_replica(excess, pod, view) for excess in excesses)
-    gib = free // max(int(pod_requests(pod).get(WHOLE_GPU_RESOURCE, 1)), 1) // GIB
-    if gib > 0:
+    free = min(excess.free for excess in excesses)
+    most = Amount(memory_bytes=free // max(int(pod_requests(pod).get(WHOLE_GPU_RESOURCE, 1)), 1))
+    if most.memory_bytes >= GIB and (gib := remedies.largest_size(pod, users[0], view, most).memory_bytes // GIB):
         yield f"if a share of {gib}Gi is enough, {remedies.share(pod, users[0], view, memory_bytes=gib * GIB)}"
-
-
-def _per_replica(excess: Excess, pod: Document, view: NamespaceView) -> int:
-    """Returns the largest request with which this pod fits now, and all replicas fit once the old ones are gone."""
-    replicas = (replica["metadata"]["name"] for replica in view.pods() if str(view.controller) in workloads_of(replica))
-    available = excess.free + sum(excess.holders.get(name, 0) for name in replicas)
-    return min(excess.free, available // count_replicas(view.controller))

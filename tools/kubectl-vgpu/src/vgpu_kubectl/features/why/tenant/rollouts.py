@@ -16,7 +16,7 @@ def explain_rollout(pod: Document, old: Sequence[str], view: NamespaceView | Non
 
     `old` are the predecessors without which the pod would start. `lacks` is a noun, such as "room".
     """
-    change = remedies.stop_predecessors(pod, view, is_one_pod_enough=is_one_pod_enough)
+    change = remedies.explain_oversized(pod, view) or remedies.stop_predecessors(pod, view, is_one_pod_enough=is_one_pod_enough)
     return f"{_stall(pod, old, lacks)}; {change or 'its strategy already lets it stop old pods first'}"
 
 
@@ -32,9 +32,12 @@ def explain_by_requests(pod: Document, claims: Sequence[Document], view: Namespa
     ]
     if not old or not (change := remedies.stop_predecessors(pod, view, is_one_pod_enough=True)):
         return ""
+    stall = _stall(pod, list(map(full_name, old)), lacks)
+    if oversized := remedies.explain_oversized(pod, view):
+        return f"{stall}; {oversized}"
     is_certain = all(view.makes_room(predecessor, pod, claims) for predecessor in old)
     doubt = "" if is_certain else "it is unknown whether stopping one old pod frees enough; to try it, "
-    return f"{_stall(pod, list(map(full_name, old)), lacks)}; {doubt}{change}"
+    return f"{stall}; {doubt}{change}"
 
 
 def _stall(pod: Document, old: Sequence[str], lacks: str) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
@@ -17,13 +18,16 @@ from vgpu_kubectl.features.why.snapshot import precedes, read_pod
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.requests import parse_requests
 
+if TYPE_CHECKING:
+    from vgpu_kubectl.features.why.sizing.state import ClusterState
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NamespaceView:
     """A pod's namespace. `controller` is None for a bare pod. `pods` and `claims` are read on the first call.
 
     `flags` are those of kubectl that select the cluster. `unscheduled` are the pods without a node, of all namespaces if the
-    user can list them.
+    user can list them. Without `cluster`, as on the web page, sizes are not checked.
     """
 
     controller: Controller | None
@@ -31,6 +35,7 @@ class NamespaceView:
     claims: Callable[[], Sequence[Document]]
     flags: Sequence[str] = ()
     unscheduled: Callable[[], Sequence[Document]] | None = None
+    cluster: Callable[[], ClusterState] | None = None
 
     def competitors(self, pod: Document) -> list[str]:
         """Returns the names of the pending pods that could take a GPU that the pod's workload releases."""
@@ -70,6 +75,12 @@ def plain_gpu_containers(pod: Document) -> list[str]:
     return [
         container["name"] for container in containers if WHOLE_GPU_RESOURCE in fields.mapping(container, "resources", "limits")
     ]
+
+
+def share_containers(pod: Document) -> list[str]:
+    """Returns the names of the app containers that have a claim, or the short form if the pod is not converted."""
+    users = [container["name"] for container in pod["spec"]["containers"] if fields.mapping(container, "resources").get("claims")]
+    return users or list(short_forms(pod))
 
 
 def short_forms(pod: Document) -> Mapping[str, Document]:

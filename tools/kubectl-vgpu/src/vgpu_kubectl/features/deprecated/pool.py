@@ -1,4 +1,4 @@
-"""Completes the advice for workloads that a share would move from a device plugin's nodes to the pool."""
+"""Deprecated: completes the advice for workloads that a share would move from a device plugin's nodes to the pool."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from vgpu_kubectl.model.objects import plugin_resources
 def with_moves(
     planned: Iterable[Recommendation], workload: Workload, find_snapshot: Callable[[], Snapshot]
 ) -> Iterator[Recommendation]:
-    """Yields the workload's recommendations. One that moves pods says so, and has a command only if all replicas fit."""
+    """Deprecated: use `plan_advice`. A recommendation that moves pods says so, and has a command only if all replicas fit."""
     pods = {held.target.name: held.target.pod for held in workload.allocations}
     replicas = count_replicas(workload.controller, len(pods))
     for advice in planned:

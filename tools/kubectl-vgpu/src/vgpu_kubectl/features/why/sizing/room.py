@@ -1,0 +1,198 @@
+"""Counts how many of a proposal's pods the nodes can take, by the scheduler's rules, and names what holds the rest. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
+from decimal import Decimal
+from functools import cache, cached_property, partial
+from itertools import islice
+
+from vgpu_kube import fields
+from vgpu_kube.documents import Document
+from vgpu_kube.scheduling import volumes
+from vgpu_kube.scheduling.allocator import Undecided, Usage
+from vgpu_kube.scheduling.claims import DeviceUse, Request
+from vgpu_kube.scheduling.devices import PoolDevice
+from vgpu_kubectl.features.why import unmodeled
+from vgpu_kubectl.features.why.placement import NO_HOLDERS, Names, Placement, allocations_on
+from vgpu_kubectl.features.why.shares import shown_place
+from vgpu_kubectl.features.why.sizing.pace import Pace, Space, plan_pace
+from vgpu_kubectl.features.why.sizing.proposal import Proposal
+from vgpu_kubectl.features.why.sizing.state import ClusterState
+from vgpu_kubectl.features.why.snapshot import AllocatedClaim, Node, full_name
+from vgpu_kubectl.model.amounts import format_quantity
+from vgpu_kubectl.output.lists import listed
+
+
+class Room:
+    """The nodes, as the new pods find them. A replica's *home* is the node on which it runs now.
+
+    Its methods raise Undecided if the scheduler's result cannot be predicted.
+    """
+
+    def __init__(self, proposal: Proposal, cluster: ClusterState) -> None:
+        self._proposal, self._cluster = proposal, cluster
+        self._has_own_volumes = len({volumes.claim_names(pod) for pod in proposal.running}) > 1
+        self._is_daemon = (fields.controller(proposal.pod) or {}).get("kind") == "DaemonSet" and not proposal.is_extension
+        pod, self._claims = proposal.build(proposal.size)
+        self._pod = self._for_any_replica(pod)
+        by_node: dict[str, set[str]] = {proposal.pod["spec"].get("nodeName") or "": set()}
+        for replica in proposal.running:
+            by_node.setdefault(replica["spec"]["nodeName"], set()).add(full_name(replica))
+        self._homes = {
+            node: frozenset(by_node[node.name]) for node in cluster.snapshot.nodes if node.name and node.name in by_node
+        }
+        self._not_running = proposal.leaving.difference(*by_node.values())
+        self._placement = cache(self._place)
+        self._count = cache(self._count_on)
+
+    def fits(self) -> bool:
+        """Returns whether the new pods fit once the old ones have left."""
+        if self._fits_at_home():
+            return True
+        if self._is_pinned():
+            return all(self._count(node, old) >= len(old) for node, old in self._homes.items())
+        return sum(self._count(node, old) for node, old in self._homes.items()) + self._elsewhere >= self._proposal.needed
+
+    def unchecked_rules(self) -> list[str]:
+        """Returns the scheduling rules that are not modeled. They are known to allow each replica at home."""
+        if self._proposal.is_extension or self._fits_at_home() or self._is_pinned():
+            return []
+        own_volumes = ["the volumes of its replicas"] if self._has_own_volumes else []
+        return [*unmodeled.unmodeled_rules(self._pod, self._cluster.snapshot), *own_volumes]
+
+    def pace(self) -> Pace:
+        spaces = [Space(old, partial(self._count, node)) for node, old in self._homes.items()]
+        if self._is_pinned():
+            return max((plan_pace([space]) for space in spaces), default=Pace.NONE)
+        if plan_pace(spaces, waiting=self._proposal.waiting) is Pace.NONE:  # No other node needs to be examined.
+            return Pace.NONE
+        return plan_pace([*spaces, Space(NO_HOLDERS, lambda _: self._elsewhere)], waiting=self._proposal.waiting)
+
+    def explain(self) -> str:
+        """Names what keeps the pods from their home, or from the node with the most room if they have no home in the pool."""
+        homes = sorted((node for node in self._homes if node in self._cluster.free_bytes), key=self._spare_at_home)
+        nodes = homes or (node for node in self._cluster.free_bytes if self._usable(node))
+        if (node := next(iter(nodes), None)) is None:
+            return "no node that it can use publishes shares"
+        placement = self._placement(node)
+        if placement.excluded:
+            return f"no new pod can start on {node.name}: {placement.excluded[placement.nodes[0]]}"
+        if lacking := placement.lacking(placement.nodes[0], self._proposal.leaving):
+            return f"{node.name} has too little {listed(lacking)} for a new pod"
+        devices = sorted(
+            self._usable(node), key=lambda device: -self._free(node, self._proposal.leaving).available(device, "memory")
+        )
+        return (
+            listed([self._describe(node, device) for device in devices], "; ")
+            or f"{node.name} has no healthy GPU that it can use"
+        )
+
+    def reservations(self, holder: str) -> Iterator[tuple[Node, AllocatedClaim]]:
+        """Yields the most that the change can take of each GPU's free capacity. It is the scheduler that chooses among them."""
+        size, count = self._proposal.size, self._proposal.count
+        wanted = {"memory": size.memory_bytes, "cores": size.cores_percent}
+        for node in (*self._homes, *self._other_nodes()):
+            now, after = self._free(node, NO_HOLDERS), self._free(node, self._proposal.leaving)
+            for device in self._usable(node):
+                pods = min(count, *(after.available(device, name) // amount for name, amount in wanted.items()))
+                left = {name: after.available(device, name) - pods * amount for name, amount in wanted.items()}
+                taken = {name: Decimal(max(int(now.free(device, name)) - left[name], 0)) for name in wanted}
+                if pods and any(taken.values()):
+                    yield (
+                        node,
+                        AllocatedClaim(claim=holder, holders=frozenset((holder,)), allocations=(DeviceUse(device.id, taken),)),
+                    )
+
+    def _for_any_replica(self, pod: Document) -> Document:
+        """Omits the rules that differ among the replicas, and those that need Nodes that the user cannot see."""
+        is_blind = "nodes" in self._cluster.snapshot.hidden
+        omitted = {"volumes": self._has_own_volumes, "affinity": self._is_daemon or is_blind, "nodeSelector": is_blind}
+        return {**pod, "spec": {name: value for name, value in pod["spec"].items() if not omitted.get(name)}}
+
+    def _fits_at_home(self) -> bool:
+        has_all = sum(map(len, self._homes.values())) >= self._proposal.needed
+        return has_all and all(self._spare_at_home(node) >= 0 for node in self._homes)
+
+    def _spare_at_home(self, node: Node) -> int:
+        return self._count(node, self._homes[node]) - len(self._homes[node])
+
+    def _is_pinned(self) -> bool:
+        """Returns whether each replica can run only at home."""
+        running = self._proposal.running
+        return bool(running) and (self._is_daemon or (self._has_own_volumes and all(map(self._has_local_volume, running))))
+
+    def _has_local_volume(self, pod: Document) -> bool:
+        others = [node.document for node in self._cluster.free_bytes if node.name != pod["spec"]["nodeName"]]
+        bound = self._cluster.snapshot.find_volumes(pod) or ()
+        return any(not any(volumes.is_accessible(volume, node) for node in others) for volume in bound)
+
+    @cached_property
+    def _elsewhere(self) -> int:
+        """How many new pods fit on the nodes that are no home. It stops counting once all do."""
+        total = 0
+        for node in self._other_nodes():
+            total += self._count(node, NO_HOLDERS)
+            if total > self._proposal.count:
+                break
+        return total
+
+    def _other_nodes(self) -> Iterator[Node]:
+        for node, free_bytes in self._cluster.free_bytes.items():
+            if self._proposal.is_extension or free_bytes < self._proposal.size.memory_bytes:
+                return
+            if node not in self._homes:
+                yield node
+
+    def _place(self, node: Node) -> Placement:
+        """Returns the pod's placement on this node alone, so that a large cluster costs only the nodes that are needed."""
+        reserved = replace(node, holdings=[*node.holdings, *self._cluster.reserved_gpus.get(node, ())])
+        placement = Placement(self._pod, self._claims, replace(self._cluster.snapshot, nodes=[reserved]))
+        for request in placement.requests:
+            if request.asked.device_class not in placement.snapshot.classes.selectors:
+                raise Undecided(f"the device class {request.asked.device_class} is unknown")
+            if reasons := unmodeled.explain_unevaluated(request, placement):
+                raise Undecided(reasons[0])
+        return placement
+
+    def _count_on(self, node: Node, gone: Names) -> int:
+        placement, most = self._placement(node), max(self._proposal.count, len(self._proposal.replaced)) + 1
+        return sum(1 for usable in placement.eligible for _ in islice(placement.fill(usable, gone | self._not_running), most))
+
+    def _usable(self, node: Node) -> list[PoolDevice]:
+        """Returns the GPUs of which the pod could have a share if they were empty and large enough."""
+
+        def is_usable(request: Request, device: PoolDevice) -> bool:
+            return (
+                device.is_shared
+                and {"memory", "cores"} <= device.capacities.keys()
+                and not device.blocking_taints(request.tolerations)
+            )
+
+        placement = self._placement(node)
+        requests = placement.requests if placement.eligible else ()
+        return list(
+            dict.fromkeys(device for request in requests for device in request.select(node.devices) if is_usable(request, device))
+        )
+
+    def _free(self, node: Node, gone: Names) -> Usage:
+        return Usage(allocations_on(self._placement(node).snapshot.nodes[0], gone))
+
+    def _describe(self, node: Node, device: PoolDevice) -> str:
+        """Describes a GPU's memory and its holders, or its compute if that is the scarcer one."""
+        size, free = self._proposal.size, self._free(node, self._proposal.leaving)
+        lacks_cores = (
+            free.available(device, "cores") // size.cores_percent < free.available(device, "memory") // size.memory_bytes
+        )
+        capacity, show = ("cores", "{} % compute".format) if lacks_cores else ("memory", format_quantity)
+        total, held = int(device.capacities[capacity].total), Counter[str]()
+        overlapping = {other.id for other in node.devices if other.overlaps(device)}
+        for holding in self._placement(node).snapshot.nodes[0].holdings:
+            for holder in sorted(holding.holders - self._proposal.leaving)[:1]:
+                held[holder] += sum(
+                    int(use.consumed.get(capacity, total)) for use in holding.allocations if use.device in overlapping
+                )
+        holders = listed([f"{name} holds {show(amount)}" for name, amount in (+held).most_common()])
+        return f"{shown_place(device)}, has {show(total)}{f', of which {holders}' if holders else ''}"
