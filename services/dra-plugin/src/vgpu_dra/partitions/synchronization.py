@@ -114,7 +114,9 @@ class Synchronization:
             return None
 
     def _check_not_quarantined(self, container: ListedContainer) -> None:
-        for grant in container.facts.grants if container.facts else ():
+        if container.facts is None:
+            return
+        for grant in container.facts.grants:
             if grant.claim_uid in self._ledger.quarantined:
                 raise NotReady(f"claim {grant.claim_uid} is quarantined")
 

@@ -1,4 +1,4 @@
-"""Released functions that the controller no longer calls."""
+"""Deprecated: released functions that the controller no longer calls."""
 
 from __future__ import annotations
 
