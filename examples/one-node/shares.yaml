@@ -1,4 +1,4 @@
-# Three Deployments whose shares fill a GPU of 8 GB. See docs/operate/one-node.md.
+# Three Deployments whose shares fit on a GPU of 8 GB beside a desktop. See docs/operate/one-node.md.
 # They use Recreate, because a rolling update needs room for the old share and the new one.
 apiVersion: apps/v1
 kind: Deployment
@@ -38,7 +38,7 @@ spec:
         - name: main
           image: docker.io/library/python:3.11-slim
           command: [sleep, infinity]
-          resources: {limits: {manager.nvidia.com/memory: 2Gi}}
+          resources: {limits: {manager.nvidia.com/memory: 1536Mi}}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -58,4 +58,4 @@ spec:
         - name: main
           image: docker.io/library/python:3.11-slim
           command: [sleep, infinity]
-          resources: {limits: {manager.nvidia.com/memory: 1536Mi}}
+          resources: {limits: {manager.nvidia.com/memory: 1Gi}}

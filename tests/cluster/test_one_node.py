@@ -1,6 +1,6 @@
-"""The blocks of docs/operate/one-node.md, pasted as printed, take a node with one GeForce to running shares and out again.
+"""The blocks of docs/operate/one-node.md, pasted as printed, take the used machine to running shares and out again.
 
-The control is `dns`, a pod without a GPU.
+The controls have no GPU: `dns` runs from the start, and `database` leaves 200Mi of the node's memory unrequested.
 """
 
 from __future__ import annotations
@@ -8,10 +8,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
-import yaml
 
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import is_ready
@@ -19,46 +19,36 @@ from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.containerd import image
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit import manual
-from vgpu_testkit.cluster.one_node import builds
-from vgpu_testkit.cluster.one_node.node import NAME, OneNode, running_node
+from vgpu_testkit.cluster.one_node import builds, installed
+from vgpu_testkit.cluster.one_node.node import OneNode, running_node
 from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.shell import CommandFailed
 from vgpu_testkit.cluster.vgpu.nvidia_plugin import DAEMON_SETS, GPU, plain_pod, wait_allocatable, write_plugin_image
 from vgpu_testkit.cluster.vgpu.services import SLICES
 from vgpu_testkit.kubectl.live import wait_for_doctor, wait_for_why
+from vgpu_testkit.used_machine.scene import GTX_1660, IMAGE, NODE, RTX_2070, TWO_CARDS, UsedMachine, Workload
 
 # All blocks of the page. Those that start with an underscore need systemd, another distribution or the GPU Operator.
-STEPS = manual.steps_of("docs/operate/one-node.md")
-_CONFIGURE_CONTAINERD, RUNTIME_CLASS, BUILD, IMPORT, _IMPORT_ON_K3S, _IMPORT_ON_MICROK8S = STEPS[:6]
-LIST_GPU_PODS, PATCH_PLUGIN, _LABEL_FOR_THE_OPERATOR, STOP_PLUGIN = STEPS[6:10]
-INSTALL, SELF_TEST, START_EXAMPLES, ADD_SHARES, SHOW_SHARES = STEPS[10:15]
-UPGRADE, ROLL_BACK, DELETE_EXAMPLES, REMOVE_SHARES, UNINSTALL, DELETE_IMAGES = STEPS[15:]
+STEPS = manual.steps_of(installed.PAGE)
+_KUBECONFIG_OF_K3S, _DISABLE_NRI_BESIDE_K3S, _CONFIGURE_CONTAINERD, RUNTIME_CLASS = STEPS[:4]
+BUILD, IMPORT, _IMPORT_ON_K3S, _IMPORT_ON_MICROK8S, INSTALL = STEPS[4:9]
+LIST_GPU_PODS, STOP_PLUGIN, _STOP_THE_OPERATORS_PLUGIN, STOP_WORKLOADS = STEPS[9:13]
+SELF_TEST, START_EXAMPLES, ADD_SHARES, SHOW_SHARES, CHOOSE_CARD = STEPS[13:18]
+UPGRADE, TEST_UPGRADE, ROLL_BACK, DELETE_EXAMPLES, REMOVE_SHARES, UNINSTALL, DELETE_IMAGES = STEPS[18:]
 
 FIRST, NEXT = builds.TAGS
-PYTHON = "docker.io/library/python:3.11-slim"
 UNPINNED = "localhost/unpinned:1"
-DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
-# Allocates blocks of 4 MiB until CUDA fails. Prints the MiB that it got, and the error.
-FILL = """
-import ctypes
-cuda, handle, blocks = ctypes.CDLL("libcuda.so.1"), ctypes.c_void_p(), 0
-assert cuda.cuInit(0) == cuda.cuDevicePrimaryCtxRetain(ctypes.byref(handle), 0) == cuda.cuCtxSetCurrent(handle) == 0
-while not (error := cuda.cuMemAlloc_v2(ctypes.byref(handle), ctypes.c_size_t(4 << 20))):
-    blocks += 1
-print(4 * blocks, error)
-"""
-# Each share, less the 300 MiB of a simulated context. 2 is CUDA_ERROR_OUT_OF_MEMORY.
-FILLED = {"llm": "3796 2", "photos": "1748 2", "media": "1236 2"}
+SHARES_MIB = {"llm": 4096, "photos": 1536, "media": 1024}
+TOO_MUCH_MIB = dict.fromkeys(SHARES_MIB, 8192)
 
 
 @pytest.fixture
-def node(containerd_program: Path, native: Path, tmp_path: Path) -> Iterator[OneNode]:
-    """The node runs the control, and has the image of the workloads."""
-    with running_node(containerd_program, native) as running:
-        builds.copy_images(tmp_path / "python.tar", {PYTHON: PYTHON})
-        running.preload(tmp_path / "python.tar")
+def node(containerd_program: Path, native: Path, machine: UsedMachine) -> Iterator[OneNode]:
+    """The node runs `dns`, and has the image of the workloads."""
+    with running_node(containerd_program, native, machine) as running:
+        installed.preload_workload_image(running)
         kubectl(running.cluster, "create", "deployment", "dns", f"--image={image.BASE_IMAGE}")
-        _wait_running(running, "dns")
+        running.wait_ready("dns")
         yield running
 
 
@@ -69,88 +59,119 @@ def released(native: Path, tmp_path: Path) -> Path:
 
 
 @pytest.mark.timeout(1200)
+@pytest.mark.parametrize("machine", [TWO_CARDS], ids=["two cards"])
 def test_node_without_a_plugin_runs_shares_through_a_power_cut_and_an_upgrade(node: OneNode, native: Path, tmp_path: Path):
-    builds.assemble(tmp_path)
-    builds.write_library_image(tmp_path / "library.tar", native)
-    node.preload(tmp_path / "library.tar")
+    installed.preload_library(node, native)
+    images, stored_mib = node.images(), _stored_mib(node)
 
     with _undisturbed(node, "dns"):
-        node.paste(RUNTIME_CLASS)
-        _import(node, tmp_path / FIRST)
-        node.paste(INSTALL)
+        _paste_twice(node, RUNTIME_CLASS)
+        installed.import_build(node, builds.assemble(tmp_path / FIRST, FIRST))
+        _install_beside_docker(node)
         assert "PASS short-form" in node.paste(SELF_TEST)
-        node.paste(START_EXAMPLES)
-        _check_shares_fill_the_gpu(node)
+        _paste_twice(node, START_EXAMPLES)
+        _check_shares_fit_beside_the_desktop(node)
+        installed.fill_node(node)
+        _check_shares_choose_their_cards(node)
 
     _check_shares_return_after_a_power_cut(node)
 
-    with _undisturbed(node, "dns"):
-        _check_shares_run_through_the_upgrade(node, tmp_path / NEXT)
-        node.paste(DELETE_EXAMPLES)
+    with _undisturbed(node, "dns", "database"):
+        _check_shares_run_through_the_upgrade(node, builds.assemble(tmp_path / NEXT, NEXT))
+        _paste_twice(node, DELETE_EXAMPLES)
         _check_removal(node)
+        assert node.images() == images
+        assert _stored_mib(node) == pytest.approx(stored_mib, abs=2)
 
 
 @pytest.mark.timeout(3600)
+@pytest.mark.parametrize("machine", [UsedMachine()], ids=["one card"])
 def test_time_sliced_node_runs_shares_from_a_release_and_gets_its_plugin_back(released: Path, node: OneNode) -> None:
     cluster = node.cluster
     with _undisturbed(node, "dns"):
+        node.install_toolkit()
         node.paste(RUNTIME_CLASS)
-        _import(node, released / FIRST)
+        installed.import_build(node, released / FIRST)
+        node.paste(IMPORT)
     # Before the plugin starts: a restart of kubelet sets its capacity to 0 for a moment, which would end the page's wait.
     _start_image_collection(node)
 
     with _undisturbed(node, "dns"), builds.upstream_registry(released, cluster.command_prefix):
         _start_time_sliced_workloads(node)
-        assert re.findall(r"default ([a-z]+)\S* 1", node.paste(LIST_GPU_PODS)) == ["forgotten", "llm", "media", "photos"]
-        with _undisturbed(node, "forgotten"):
-            node.paste(PATCH_PLUGIN)
-            node.paste(STOP_PLUGIN)
+        _replace_the_plugin(node)
         wait_until(lambda: UNPINNED not in node.images(), "kubelet has deleted the unused images", timeout_s=400)
-        node.paste(INSTALL)
         _check_forgotten_pod_keeps_the_gpu(node)
-        assert "PASS short-form" in node.paste(SELF_TEST)
-        node.paste(ADD_SHARES)
-        _check_shares_fill_the_gpu(node)
+        _check_self_test_can_be_interrupted(node)
+        _paste_twice(node, ADD_SHARES)
+        _check_shares_fit_beside_the_desktop(node)
+        assert "the GPUs are in use" in node.paste(SELF_TEST)
+        installed.fill_node(node)
+        with _undisturbed(node, "database", *SHARES_MIB):
+            node.paste(INSTALL)
 
     _check_shares_return_after_a_power_cut(node)
 
     with _undisturbed(node, "dns"), builds.upstream_registry(released, cluster.command_prefix):
         _check_shares_run_through_the_upgrade(node, released / NEXT)
-        with _undisturbed(node, *FILLED):
-            node.paste(ROLL_BACK)
+        with _undisturbed(node, *SHARES_MIB):
+            node.paste(UPGRADE)
+            kubectl(cluster, "delete", "pod", "database")
+            _paste_twice(node, replace(ROLL_BACK, script=ROLL_BACK.script.replace("REVISION", "3")))
             assert _image_tags(node) == {FIRST}
             with pytest.raises(CommandFailed, match=" on resourceclaims/llm-"):
                 node.paste(UNINSTALL)
-            assert _fill(node) == FILLED
-        node.paste(REMOVE_SHARES)
+            _check_limits(node)
+        _paste_twice(node, REMOVE_SHARES)
         _check_removal(node)
-        _wait_running(node, *FILLED)
-        pods = [_pods(node)[name]["spec"] for name in FILLED]
+        node.wait_ready(*SHARES_MIB)
+        pods = [node.pods()[name]["spec"] for name in SHARES_MIB]
         assert [(pod["containers"][0]["resources"]["limits"][GPU], "resourceClaims" in pod) for pod in pods] == [("1", False)] * 3
 
 
+def _install_beside_docker(node: OneNode) -> None:
+    """The reader has skipped the block for Docker's containerd, and follows `doctor` when the installation does not finish."""
+    second = node.start_second_containerd()
+    with node.interrupted(INSTALL):
+        wait_for_doctor(node.cluster, "another container runtime has taken the NRI socket", is_good=False)
+
+    second.nri = False
+    second.restart()
+    node.cluster.containerd.restart()
+
+    assert "REVISION: 2" in node.paste(INSTALL)
+
+
 def _start_time_sliced_workloads(node: OneNode) -> None:
-    """NVIDIA's plugin has four time slices: for the examples, as rolling Deployments, and for the pod `forgotten`."""
+    """NVIDIA's plugin has four time slices: for three rolling Deployments with volumes, and for the pod `forgotten`."""
     cluster, archive = node.cluster, node.checkout / "plugin.tar"
     sharing = {"timeSlicing": {"resources": [{"name": GPU, "replicas": 4}]}}
     daemon_set = write_plugin_image(archive, {"version": "v1", "sharing": sharing})
     node.preload(archive)
     cluster.api.create(DAEMON_SETS, daemon_set)
-    wait_allocatable(cluster, NAME, "4")
-    for deployment in yaml.safe_load_all((node.checkout / "examples/one-node/shares.yaml").read_text()):
-        del deployment["spec"]["strategy"]
-        deployment["spec"]["template"]["spec"]["containers"][0]["resources"] = {"limits": {GPU: 1}}
-        cluster.api.create(DEPLOYMENTS, deployment)
+    wait_allocatable(cluster, NODE, "4")
+    for name in SHARES_MIB:
+        workload = Workload(name=name, share_mib=0, used_mib=0, strategy="RollingUpdate")
+        deployment = workload.deployment()
+        pod = deployment["spec"]["template"]["spec"]
+        pod["runtimeClassName"], pod["containers"][0]["resources"]["limits"] = "nvidia", {GPU: 1}
+        installed.apply(node, [*workload.volumes(), deployment])
     forgotten = plain_pod("forgotten", "")
-    forgotten["spec"]["containers"][0]["image"] = PYTHON
+    forgotten["spec"]["containers"][0]["image"] = IMAGE
     cluster.api.create(PODS, forgotten)
-    _wait_running(node, "forgotten", *FILLED)
+    node.wait_ready("forgotten", *SHARES_MIB)
+    assert RTX_2070.uuid in node.shell("kubectl exec deployment/llm -- nvidia-smi -L")  # only NVIDIA's runtime has added it
 
 
-def _import(node: OneNode, build: Path) -> None:
-    (node.checkout / "dist").unlink(missing_ok=True)
-    (node.checkout / "dist").symlink_to(build)
-    node.paste(IMPORT)
+def _replace_the_plugin(node: OneNode) -> None:
+    with _undisturbed(node, "forgotten", *SHARES_MIB):
+        with pytest.raises(CommandFailed, match="not found"):
+            node.paste(STOP_PLUGIN)
+        _install_beside_docker(node)
+        wait_allocatable(node.cluster, NODE, "4")
+        assert re.findall(r"default ([a-z]+)\S* 1", node.paste(LIST_GPU_PODS)) == ["forgotten", "llm", "media", "photos"]
+        _paste_twice(node, STOP_PLUGIN)
+    with _undisturbed(node, "forgotten"):
+        _paste_twice(node, STOP_WORKLOADS)
 
 
 def _start_image_collection(node: OneNode) -> None:
@@ -175,49 +196,92 @@ def _check_forgotten_pod_keeps_the_gpu(node: OneNode) -> None:
     wait_until(lambda: taints() == [False], "the GPU is available", timeout_s=120)
 
 
-def _check_shares_fill_the_gpu(node: OneNode) -> None:
-    node.paste(SHOW_SHARES)
-    assert _fill(node) == FILLED
+def _check_self_test_can_be_interrupted(node: OneNode) -> None:
+    with node.interrupted(SELF_TEST):
+        node.cluster.api.wait_for("/apis/batch/v1/namespaces/vgpu-manager/jobs", lambda jobs: jobs["items"], timeout_s=120)
 
-    smallest = {"name": "main", "image": PYTHON, "resources": {"limits": {"manager.nvidia.com/memory": "256Mi"}}}
-    node.cluster.api.create(PODS, {"metadata": {"name": "fourth"}, "spec": {"containers": [smallest]}})
-    wait_for_why(node.cluster, "fourth", "0.1 GiB")
-    assert "nodeName" not in _pods(node)["fourth"]["spec"]
+    assert "PASS above-limit" in node.paste(SELF_TEST)
+
+
+def _check_shares_fit_beside_the_desktop(node: OneNode) -> None:
+    node.paste(SHOW_SHARES)
+    with node.holding(TOO_MUCH_MIB) as held_mib:
+        assert held_mib == SHARES_MIB
+        node.desktop.use(mib=1130)  # all that the shares have left of the desktop's card
+        with pytest.raises(MemoryError):
+            node.desktop.use(mib=1131)
+        node.desktop.use(mib=600)
+        wait_for_doctor(node.cluster, is_good=True)
+
+    smallest = {"name": "main", "image": IMAGE, "resources": {"limits": {"manager.nvidia.com/memory": "256Mi"}}}
+    metadata = {"name": "fourth", "annotations": {"manager.nvidia.com/use-gpu": "RTX 2070"}}
+    node.cluster.api.create(PODS, {"metadata": metadata, "spec": {"containers": [smallest]}})
+    wait_for_why(node.cluster, "fourth", "195Mi")
+    assert "nodeName" not in node.pods()["fourth"]["spec"]
     kubectl(node.cluster, "delete", "pod", "fourth")
 
 
+def _check_shares_choose_their_cards(node: OneNode) -> None:
+    """The first card has room for both shares that leave it."""
+    _paste_twice(node, CHOOSE_CARD)
+    node.shell(CHOOSE_CARD.script.replace("media", "photos").replace("GTX 1660", GTX_1660.uuid))
+
+    query = "nvidia-smi --query-gpu=uuid --format=csv,noheader"
+    cards = {name: node.shell(f"kubectl exec deployment/{name} -- {query}").strip() for name in SHARES_MIB}
+    assert cards == {"llm": RTX_2070.uuid, "photos": GTX_1660.uuid, "media": GTX_1660.uuid}
+
+
 def _check_shares_return_after_a_power_cut(node: OneNode) -> None:
-    names = ("dns", *FILLED)
-    before = _pods(node)
+    names = ("dns", "database", *SHARES_MIB)
+    before = node.pods()
 
     node.cut_power()
     node.boot()
 
     def have_restarted() -> bool:
-        pods = _pods(node)
+        pods = node.pods()
         return all(is_ready(pods[name]) and _container(pods[name]) != _container(before[name]) for name in names)
 
     wait_until(have_restarted, "the pods run again", timeout_s=300)
-    assert [_pods(node)[name]["metadata"]["uid"] for name in names] == [before[name]["metadata"]["uid"] for name in names]
-    assert _fill(node) == FILLED
+    assert [node.pods()[name]["metadata"]["uid"] for name in names] == [before[name]["metadata"]["uid"] for name in names]
+    _check_limits(node)
     kubectl(node.cluster, "rollout", "status", "deployments,daemonsets", "--namespace=vgpu-manager", "--timeout=5m")
 
 
 def _check_shares_run_through_the_upgrade(node: OneNode, build: Path) -> None:
-    with _undisturbed(node, *FILLED):
-        _import(node, build)
-        assert "enforcement was not tested" in node.paste(UPGRADE)
+    with _undisturbed(node, "database", *SHARES_MIB):
+        installed.import_build(node, build)
+        with pytest.raises(CommandFailed, match=rf"{NODE} \(248Mi of memory\)") as rejection:
+            node.paste(UPGRADE)
+        assert _image_tags(node) == {FIRST}
+
+        (remedy,) = re.findall(r"(?m)^ +(--set \S+)$", str(rejection.value))
+        node.shell(f"{UPGRADE.script.strip()} {remedy}")
+
+        assert "enforcement was not tested" in node.paste(TEST_UPGRADE)
         assert _image_tags(node) == {NEXT}
-        assert _fill(node) == FILLED
+        _check_limits(node)
+
+
+def _check_limits(node: OneNode) -> None:
+    with node.holding(TOO_MUCH_MIB) as held_mib:
+        assert held_mib == SHARES_MIB
 
 
 def _check_removal(node: OneNode) -> None:
-    node.paste(UNINSTALL)
-    node.paste(DELETE_IMAGES)
+    _paste_twice(node, UNINSTALL)
+    stored_mib = _stored_mib(node)
+    _paste_twice(node, DELETE_IMAGES)
 
+    assert _stored_mib(node) < stored_mib - 100
     kinds = "deviceclasses,resourceslices,resourceclaimtemplates,mutatingwebhookconfigurations,validatingwebhookconfigurations"
     assert kubectl(node.cluster, "get", kinds, "--all-namespaces", "--output=name") == ""
-    assert [name for name in node.images() if name.startswith("docker.io/")] == [PYTHON]
+    assert [name for name in node.images() if name.startswith("docker.io/")] == [IMAGE]
+
+
+def _paste_twice(node: OneNode, step: manual.Step) -> None:
+    node.paste(step)
+    node.paste(step)
 
 
 @contextmanager
@@ -225,18 +289,20 @@ def _undisturbed(node: OneNode, *names: str) -> Iterator[None]:
     """Fails if one of these pods is replaced, restarts or stops being Ready during the block."""
 
     def states() -> list[tuple[str, str, str]]:
-        pods = [_pods(node)[name] for name in names]
+        pods = [node.pods()[name] for name in names]
         ready = [next(entry for entry in pod["status"]["conditions"] if entry["type"] == "Ready") for pod in pods]
         return [(_container(pod), entry["status"], entry["lastTransitionTime"]) for pod, entry in zip(pods, ready, strict=True)]
 
-    _wait_running(node, *names)
+    node.wait_ready(*names)
     before = states()
     yield
     assert states() == before
 
 
-def _fill(node: OneNode) -> dict[str, str]:
-    return {name: kubectl(node.cluster, "exec", f"deployment/{name}", "--", "python", "-c", FILL).strip() for name in FILLED}
+def _stored_mib(node: OneNode) -> int:
+    """The size of containerd's blobs and unpacked layers on the node's disk."""
+    root = node.cluster.containerd.root / "root"
+    return int(node.shell(f"du --summarize --total -m {root}/*.content/blobs {root}/*.overlayfs/snapshots").split()[-2])
 
 
 def _image_tags(node: OneNode) -> set[str]:
@@ -244,16 +310,6 @@ def _image_tags(node: OneNode) -> set[str]:
     pods = node.cluster.api.get("/api/v1/namespaces/vgpu-manager/pods?fieldSelector=status.phase=Running")["items"]
     staying = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
     return {container["image"].partition(":")[2] for pod in staying for container in pod["spec"]["containers"]}
-
-
-def _pods(node: OneNode) -> dict[str, Object]:
-    """The pods of the default namespace that are not terminating, by the name of their workload."""
-    pods = [pod for pod in node.cluster.api.get(PODS)["items"] if "deletionTimestamp" not in pod["metadata"]]
-    return {pod["metadata"]["name"].partition("-")[0]: pod for pod in pods}
-
-
-def _wait_running(node: OneNode, *names: str) -> None:
-    wait_until(lambda: all(is_ready(_pods(node).get(name, {})) for name in names), f"{names} are Ready", timeout_s=180)
 
 
 def _container(pod: Object) -> str:

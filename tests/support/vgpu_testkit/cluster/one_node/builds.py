@@ -1,4 +1,4 @@
-"""Two successive builds of `dist`, made by `make release` or assembled from the tests' images, and the library's image."""
+"""Two successive builds of `dist`, made by `make one-node` or assembled from the tests' images, and the library's image."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pathlib import Path
 from vgpu_simulator.containerd import image
 from vgpu_simulator.polling import wait_until
 from vgpu_state import __version__
-from vgpu_testkit.helm import CHART, helm
+from vgpu_testkit.helm import CHART, find_helm, helm
 from vgpu_testkit.manual import Step
 
 TAGS = (__version__, "next")
@@ -30,23 +30,23 @@ _SERVICES = ("dra-plugin", "kubectl", "monitor", "nri-plugin", "registry", "webh
 _UPSTREAM = "127.0.58.3:5000"
 
 
-def assemble(folder: Path) -> None:
-    """Writes what the page uses of both builds, in seconds. One archive has all images, and is not compressed."""
-    for tag in TAGS:
-        dist = folder / tag
-        dist.mkdir()
-        names = (f"docker.io/library/vgpu-{service}" for service in _SERVICES)
-        copy_images(dist / "vgpu-all.tar.gz", {f"{name}:{__version__}": f"{name}:{tag}" for name in names})
-        helm("package", CHART, "--app-version", tag, "--destination", dist)
-        (dist / "kubectl-vgpu").symlink_to(Path(sys.executable).with_name("kubectl-vgpu"))
+def assemble(dist: Path, tag: str) -> Path:
+    """Writes one build into a new folder, in seconds, and returns the folder. The archive is not compressed."""
+    dist.mkdir()
+    names = (f"docker.io/library/vgpu-{service}" for service in _SERVICES)
+    copy_images(dist / "vgpu-images.tar.gz", {f"{name}:{__version__}": f"{name}:{tag}" for name in names})
+    helm("package", CHART, "--app-version", tag, "--destination", dist, major=3)
+    (dist / "kubectl-vgpu").symlink_to(Path(sys.executable).with_name("kubectl-vgpu"))
+    return dist
 
 
 def release(folder: Path, build: Step, native: Path) -> None:
     """Runs the page's build command for each tag, in a private Docker Engine. The library comes from `upstream_registry`."""
+    (folder / "helm").symlink_to(find_helm(3))
     environment = os.environ | {
         "BUILD_OPTIONS": "--quiet --network host",
         "LIBRARY_IMAGE": f"{_UPSTREAM}/library:latest",
-        "OVERLAYS": "production",  # the page uses none
+        "PATH": f"{folder}:{os.environ['PATH']}",
     }
     script = f"set -e\nexport DIST={folder / TAGS[0]}\n{build.script}"
     script += f"export DIST={folder / TAGS[1]} IMAGE_TAG={TAGS[1]}\n{build.script}"

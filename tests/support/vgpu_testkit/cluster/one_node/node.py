@@ -1,47 +1,69 @@
-"""A cluster of one node with one simulated GeForce, and its owner's shell. The node has no route to any other machine."""
+"""The used machine as a cluster of one node, and its owner's shell. The node has no route to any other machine."""
 
 from __future__ import annotations
 
 import os
 import shlex
 import shutil
+import signal
 import subprocess
+import sys
 import tempfile
 import uuid
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
 from vgpu_simulator.cluster import cgroups
-from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster, is_ready
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE
 from vgpu_simulator.cluster.vgpu import gpu_host
-from vgpu_simulator.node.folders import build_node
+from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit import helm
+from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.shell import CommandFailed
 from vgpu_testkit.cluster.vgpu.releases import SIMULATED_NODE
 from vgpu_testkit.host.tmpfs import mounted_tmpfs
 from vgpu_testkit.manual import Step
+from vgpu_testkit.nvidia.desktop import GraphicsProcess, graphics_process
+from vgpu_testkit.nvidia.parts import toolkit_dir
+from vgpu_testkit.used_machine.driver import build_used_node
+from vgpu_testkit.used_machine.scene import NODE, UsedMachine
 
-NAME = "node-a"
 _EXAMPLES = Path(__file__).parents[5] / "examples"
 # kubelet deletes all unused images that are not pinned, as it does on a full disk. It does so every five minutes.
 _KUBELET = {"imageMinimumGCAge": "1s", "imageMaximumGCAge": "2s"}
+# A simulated context takes 300 MiB. The program keeps its memory until its input ends.
+_HOLD = """
+import ctypes, sys
+cuda, handle, mib, error = ctypes.CDLL("libcuda.so.1"), ctypes.c_void_p(), 300, 0
+assert cuda.cuInit(0) == cuda.cuDevicePrimaryCtxRetain(ctypes.byref(handle), 0) == cuda.cuCtxSetCurrent(handle) == 0
+while mib < int(sys.argv[1]) and not (error := cuda.cuMemAlloc_v2(ctypes.byref(handle), ctypes.c_size_t(4 << 20))):
+    mib += 4
+assert error in (0, 2), error  # CUDA_ERROR_OUT_OF_MEMORY
+print(mib, flush=True)
+sys.stdin.read()
+"""
 
 
 class OneNode:
-    """The cluster, its GPU, and a checkout on its node."""
+    """The cluster, its GPUs and desktop, and a checkout on its node."""
 
-    def __init__(self, cluster: Cluster, home: Path, native: Path) -> None:
+    desktop: GraphicsProcess
+
+    def __init__(self, cluster: Cluster, home: Path, native: Path, machine: UsedMachine) -> None:
         self.cluster = cluster
+        self.machine = machine
         self.checkout = home / "checkout"
         self._programs = home / "bin"
-        # The fixture follows github.com/influxdata/telegraf, plugins/inputs/nvidia_smi/testdata/dual_2070-v13.xml.
-        gpu = build_node(home / "n", fixture="rtx2070x1", native=native)
+        self._native = native
+        gpu = build_used_node(home / "n", machine, native=native)
         self._gpu = replace(gpu, kubelet_dir=cluster.kubelet_root, cdi_dir=cluster.cdi_dir)
         self._driver_files = set(gpu.dev_root.iterdir())
-        self._mounts = ExitStack()
+        self._until_power_cut = ExitStack()
         _empty(gpu.manager_dir)  # the installation must bring the library
         shutil.copytree(_EXAMPLES, self.checkout / "examples")
         _write_programs(self._programs)
@@ -52,20 +74,51 @@ class OneNode:
         Raises:
             CommandFailed: the block failed, or a line that the page shows is missing.
         """
-        cluster = self.cluster
-        folders = (self._programs, cluster.kubectl.parent, cluster.containerd.program.parent, os.environ["PATH"])
-        environment = os.environ | {
-            "PATH": ":".join(map(str, folders)),
-            "KUBECONFIG": str(cluster.inner_kubeconfig),
-            "CONTAINERD_ADDRESS": str(cluster.containerd.socket),
-        }
-        command = [*cluster.command_prefix, "bash", "-c", f"cd {self.checkout}\n{step.script}"]
-        done = subprocess.run(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
-        print(f"$ {step.script}{done.stdout}", flush=True)  # the transcript of a test that fails
-        output = " ".join(done.stdout.split())
-        if done.returncode != 0 or any(" ".join(line.split()) not in output for line in step.shown):
-            raise CommandFailed(f"{step.script}\n{done.stdout}")
+        output = " ".join(self.shell(_with_node_name(step)).split())
+        if missing := [line for line in step.shown if " ".join(line.split()) not in output]:
+            raise CommandFailed(f"{step.script}\ndid not print {missing}")
         return output
+
+    def shell(self, script: str) -> str:
+        """Runs commands as root on the node, and returns their output. Raises CommandFailed if the last one fails."""
+        with self._started(script) as process:
+            output = _finish(process, script)
+        if process.returncode != 0:
+            raise CommandFailed(f"{script}\n{output}")
+        return output
+
+    @contextmanager
+    def interrupted(self, step: Step) -> Iterator[None]:
+        """Pastes a block, and presses Ctrl-C at the end of the `with` statement. The block must still be running then."""
+        with self._started(_with_node_name(step)) as process:
+            try:
+                yield
+                assert process.poll() is None
+            finally:
+                with suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGINT)
+                _finish(process, f"{step.script}^C")
+
+    @contextmanager
+    def holding(self, wanted_mib: Mapping[str, int]) -> Iterator[dict[str, int]]:
+        """These Deployments allocate GPU memory at the same time, and keep it during the block. Yields the MiB that each got."""
+        with ExitStack() as stack:
+            scripts = (
+                f"kubectl exec --stdin deployment/{name} -- python -c {shlex.quote(_HOLD)} {mib}"
+                for name, mib in wanted_mib.items()
+            )
+            processes = [stack.enter_context(self._started(script)) for script in scripts]
+            yield dict(zip(wanted_mib, map(_read_number, processes), strict=True))
+            for process in processes:
+                process.communicate()
+
+    def pods(self) -> dict[str, Object]:
+        """Returns the pods of the default namespace that are not terminating, by their Deployment's name or else their own."""
+        pods = [pod for pod in self.cluster.api.get(PODS)["items"] if "deletionTimestamp" not in pod["metadata"]]
+        return {pod["metadata"].get("labels", {}).get("app", pod["metadata"]["name"]): pod for pod in pods}
+
+    def wait_ready(self, *names: str) -> None:
+        wait_until(lambda: all(is_ready(self.pods().get(name, {})) for name in names), f"{names} are Ready", timeout_s=180)
 
     def ctr(self, *arguments: str | Path) -> str:
         runtime = self.cluster.containerd
@@ -77,11 +130,30 @@ class OneNode:
         archive.unlink()
 
     def images(self) -> set[str]:
-        """The names of the node's images, without their IDs."""
-        return {name for name in self.ctr("images", "list", "--quiet").split() if not name.startswith("sha256:")}
+        """Returns the names of the node's images. The ID of each is a name too."""
+        return set(self.ctr("images", "list", "--quiet").split())
 
-    def mount_driver(self) -> None:
-        self._mounts.enter_context(gpu_host.furnished(self.cluster.machine, self._gpu))
+    def load_driver(self) -> None:
+        """Gives the node its GPUs, and starts the desktop."""
+        self._until_power_cut.enter_context(gpu_host.furnished(self.cluster.machine, self._gpu))
+        desktop = graphics_process(self._gpu, self._native, mib=self.machine.desktop_mib)
+        self.desktop = self._until_power_cut.enter_context(desktop)
+
+    def start_second_containerd(self) -> Containerd:
+        """Starts a containerd that replaces the NRI socket of the node's own, as Docker's does beside k3s."""
+        own = self.cluster.containerd
+        second = Containerd(own.program, self.cluster.root / "docker", command_prefix=self.cluster.command_prefix)
+        second.nri_socket = own.nri_socket
+        self._until_power_cut.callback(second.stop)
+        second.start()
+        return second
+
+    def install_toolkit(self) -> None:
+        """Replaces runc in the handler `nvidia` with NVIDIA's real runtime, in its default mode."""
+        runtime = self.cluster.containerd
+        gpu_host.run_on(self.cluster.machine, "ldconfig", "-X", "/usr/lib64")
+        _write_script(runtime.root / "nvidia-runtime", f'PATH={toolkit_dir()}:$PATH exec nvidia-container-runtime "$@"')
+        runtime.restart()
 
     def cut_power(self) -> None:
         """Kills all processes without notice, and deletes what a machine keeps only in memory. Idempotent."""
@@ -89,7 +161,7 @@ class OneNode:
         for name in reversed(cluster.components):
             cluster.kill(name)
         cgroups.remove(cluster.machine.settings.cgroup)
-        self._mounts.close()
+        self._until_power_cut.close()
         cluster.stop()
         for folder in (self._gpu.run_dir, cluster.cdi_dir, cluster.containerd.nri_socket.parent):
             _empty(folder)
@@ -102,43 +174,86 @@ class OneNode:
         cluster.machine.open()
         boot_id.write_text(f"{uuid.uuid4()}\n")
         gpu_host.run_on(cluster.machine, "mount", "--bind", str(boot_id), "/proc/sys/kernel/random/boot_id")
-        self.mount_driver()
+        self.load_driver()
         cluster.containerd.start()
         for name in cluster.components:
             if cluster.pid(name) is None:
                 cluster.restart(name)
-        node_path, booted = f"/api/v1/nodes/{NAME}", boot_id.read_text().strip()
+        node_path, booted = f"/api/v1/nodes/{NODE}", boot_id.read_text().strip()
         cluster.api.wait_for(node_path, lambda node: node["status"]["nodeInfo"]["bootID"] == booted, timeout_s=120)
+
+    @contextmanager
+    def _started(self, script: str) -> Iterator[subprocess.Popen[str]]:
+        """Starts a shell in its own process group, as a terminal does, and kills the group if it outlasts the block."""
+        cluster = self.cluster
+        folders = (self._programs, cluster.kubectl.parent, cluster.containerd.program.parent, os.environ["PATH"])
+        environment = os.environ | {
+            "PATH": ":".join(map(str, folders)),
+            "KUBECONFIG": str(cluster.inner_kubeconfig),
+            "CONTAINERD_ADDRESS": str(cluster.containerd.socket),
+        }
+        command = [*cluster.command_prefix, "bash", "-c", f"cd {self.checkout}\n{script}"]
+        pipe = subprocess.PIPE
+        with subprocess.Popen(
+            command, env=environment, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, text=True, start_new_session=True
+        ) as process:
+            try:
+                yield process
+            finally:
+                if process.poll() is None:
+                    os.killpg(process.pid, signal.SIGKILL)
 
 
 @contextmanager
-def running_node(containerd: Path, native: Path) -> Iterator[OneNode]:
-    """Starts a cluster of its own, whose node has NVIDIA's driver and nothing of ours."""
+def running_node(containerd: Path, native: Path, machine: UsedMachine) -> Iterator[OneNode]:
+    """Starts a cluster of its own, whose node has NVIDIA's driver and the desktop, but no workload and nothing of ours."""
     with ExitStack() as stack:
         # Not pytest's own folder: a socket's path has room for 107 bytes.
         root, home = (Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=prefix))) for prefix in ("vk", "vn"))
         stack.enter_context(mounted_tmpfs(root))
         release = os.environ.get("K8S") or DEFAULT_RELEASE
-        cluster = Cluster(root, containerd=containerd, release=release, node_name=NAME, kubelet_config=_KUBELET)
+        cluster = Cluster(root, containerd=containerd, release=release, node_name=NODE, kubelet_config=_KUBELET)
         stack.callback(cluster.stop)
         cluster.start()
-        node = OneNode(cluster, home, native)
+        node = OneNode(cluster, home, native, machine)
         stack.callback(node.cut_power)
-        node.mount_driver()
+        node.load_driver()
         yield node
+
+
+def _with_node_name(step: Step) -> str:
+    return step.script.replace("node-a", NODE)
+
+
+def _finish(process: subprocess.Popen[str], script: str) -> str:
+    output, _ = process.communicate()
+    print(f"$ {script.strip()}\n{output}", flush=True)  # the transcript of a test that fails
+    return output
+
+
+def _read_number(process: subprocess.Popen[str]) -> int:
+    """Returns the first line that is a number. The enforcement library may log before it."""
+    assert process.stdout
+    skipped = ""
+    for line in process.stdout:
+        if line.strip().isdigit():
+            return int(line)
+        skipped += line
+    raise CommandFailed(skipped)
 
 
 def _write_programs(folder: Path) -> None:
     """The shell is root's already. An installation gets one more value, by which dra-plugin finds the simulated driver."""
-    real_helm = shlex.quote(helm.find_helm(4))
-    scripts = {
-        "sudo": 'exec "$@"',
-        "helm": f'[ "$1" != install ] || set -- "$@" {shlex.quote(SIMULATED_NODE)}\nexec {real_helm} "$@"',
-    }
+    add_value = f'[ "$2" != --install ] || set -- "$@" {shlex.quote(SIMULATED_NODE)}'
     folder.mkdir()
-    for name, script in scripts.items():
-        (folder / name).write_text(f"#!/bin/sh\n{script}\n")
-        (folder / name).chmod(0o755)
+    _write_script(folder / "sudo", 'exec "$@"')
+    _write_script(folder / "helm", f'{add_value}\nexec {shlex.quote(helm.find_helm(3))} "$@"')
+    (folder / "kubectl-vgpu").symlink_to(Path(sys.executable).with_name("kubectl-vgpu"))
+
+
+def _write_script(path: Path, script: str) -> None:
+    path.write_text(f"#!/bin/sh\n{script}\n")
+    path.chmod(0o755)
 
 
 def _empty(folder: Path) -> None:
