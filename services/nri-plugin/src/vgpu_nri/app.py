@@ -24,9 +24,9 @@ from vgpu_nri.health import Health, Phase
 from vgpu_nri.lease import Lease, LeaseTiming
 from vgpu_nri.ledger.files import ContainerFiles
 from vgpu_nri.ledger.ledger import Ledger
+from vgpu_nri.ledger.node_runtime import NodeRuntime
 from vgpu_nri.partitions_client import PartitionsClient
 from vgpu_nri.plugin_service import SessionDependencies
-from vgpu_nri.runtime.identity import NodeRuntime
 from vgpu_nri.runtime.reconnect import LinkTiming, RuntimeLink
 from vgpu_nri.runtime.succession import HandoverServer, Standby
 from vgpu_nri.telemetry import Telemetry

@@ -53,7 +53,7 @@ class Config:
 
     @property
     def confirmed_session(self) -> Path:
-        """A file that names the last session with the node's own runtime. See `runtime.identity`."""
+        """A file that names the last session with the node's own runtime. See `ledger.node_runtime`."""
         return self.run_dir / "nri-plugin.confirmed-session"
 
     @property

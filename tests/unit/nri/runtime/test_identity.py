@@ -27,9 +27,9 @@ _REJECTED = "another container runtime has taken the NRI socket"
 @pytest.fixture
 def in_pod(config: Config) -> Iterator[Config]:
     """The configuration in a pod. Each instance inherits the connection of the one before, through the supervisor's store."""
-    one, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
-    with one, other:
-        yield replace(config, runtime_pod_uid=_OUR_POD.uid, deposit=DescriptorStore(one, other))
+    sender, receiver = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
+    with sender, receiver:
+        yield replace(config, runtime_pod_uid=_OUR_POD.uid, deposit=DescriptorStore(sender, receiver))
 
 
 async def _attach_and_exit(config, runtime, pods):

@@ -1,6 +1,6 @@
-"""Tells the runtime that runs this node's pods from another one on the same NRI socket, such as Docker's containerd.
+"""Identifies the runtime that listens on the NRI socket.
 
-All runtimes have the same default socket, and the last one to start replaces it. Only the node's runtime lists our pod.
+All runtimes have the same default socket, also Docker's containerd, and the last one to start replaces it.
 """
 
 from __future__ import annotations
@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 import socket
 import struct
-from contextlib import suppress
 from pathlib import Path
 
 from vgpu_daemon import sockets
@@ -17,29 +16,6 @@ from vgpu_nri.protocol.session import Session
 RuntimeInstance = tuple[int, int]
 
 _UCRED = struct.Struct("3i")  # pid, uid, gid
-
-
-class NodeRuntime:
-    """The runtime that runs the pod `pod_uid`.
-
-    The file `record` names the last session that is known to be with it, for the instance that inherits that session. The
-    handover message cannot say so, because earlier releases reject a message with another key.
-    """
-
-    def __init__(self, pod_uid: str, record: Path) -> None:
-        self.pod_uid = pod_uid
-        self._record = record
-
-    def confirm(self, session: Session) -> None:
-        """Records that the session is with this runtime."""
-        with suppress(OSError):  # At worst, the next instance reconnects.
-            self._record.write_bytes(b"%d" % session.id)
-
-    def is_confirmed(self, session: Session) -> bool:
-        try:
-            return self._record.read_bytes() == b"%d" % session.id
-        except OSError:
-            return False
 
 
 def find_instance(socket_path: str) -> RuntimeInstance | None:
