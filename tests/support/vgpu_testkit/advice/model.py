@@ -93,7 +93,7 @@ class Model:
         self.services: list[Service] = []
         for name in ("llm", "photos", "media", "speech")[: random.randint(1, 4)]:
             self._add_service(f"{name}-{seed}")
-        self.millicores = {card.node: self._used_millicores(card.node) + random.choice((20, 2000, 2000)) for card in self.cards}
+        self.millicores = {card.node: self._used_millicores(card.node) + random.choice((20, 70, 2000)) for card in self.cards}
         used = sum(pod.mib for pod in self.pods)
         self.budget_mib, self.quota_mib = (int(used * random.choice((0, 0, 0, 0, 0, 1, 1.3, 2))) for _ in range(2))
 

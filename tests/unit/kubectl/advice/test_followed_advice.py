@@ -39,17 +39,19 @@ def is_withheld(model, service):
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_following_why_keeps_every_replica_and_gets_the_size_that_fits(terminal, seed):
-    model = Model(seed)
+    model, directions = Model(seed), {}
     for service in model.services:
         old_mib, largest_mib = service.mib, model.largest_mib(service)
 
         text = ask(terminal, model, service.pods[0])
 
-        if not follow(model, text, {}):
+        if not follow(model, text, directions):
             return
         assert service.mib > old_mib or not is_withheld(model, service), "a size that fits is withheld"
         if service.need_mib > service.mib == old_mib and not model.is_tenant:
             assert list(map(parse_mib, re.findall(r"at most (\w+) fits", text))) == [largest_mib]
+    if directions:
+        follow(model, ask(terminal, model), directions)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -17,7 +17,7 @@ from vgpu_testkit.kubectl.recommending import DAY, GIB, Shares
 from vgpu_testkit.kubectl.tenant import NO_ROOM
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.used_machine.documents import pod_name, show
-from vgpu_testkit.used_machine.scene import LLM, MEDIA, NODE, PHOTOS, UsedMachine
+from vgpu_testkit.used_machine.scene import LLM, MEDIA, NODE, PHOTOS, UsedMachine, geforce
 
 SET = f"kubectl set resources deployment/{PHOTOS.name} -n default -c main --limits=manager.nvidia.com/memory="
 RESIZE = f"kubectl vgpu resize {pod_name(PHOTOS)} -n default --memory "
@@ -197,6 +197,29 @@ def test_two_tight_shares_are_not_given_the_same_room(terminal):
         f"{RESIZE}3Gi",
         f"{SET}3Gi",
     ]
+
+
+def test_two_tight_shares_are_not_given_the_same_cpu_on_another_node(terminal):
+    tight = [replace(PHOTOS, name=name, has_volume=False) for name in ("a", "b")]
+    start(terminal, *tight, replace(LLM, share_mib=3584, used_mib=3000))
+    add_empty_node(terminal)
+    terminal.objects["nodes"][1]["status"]["allocatable"]["cpu"] = "70m"
+
+    assert [advice["actions"][-1]["command"] for advice in recommended(terminal)] == [Mentions("set resources", "3Gi"), ""]
+
+
+def test_tight_shares_all_grow_if_enough_gpus_are_free(terminal):
+    gpus = tuple(geforce(index, "RTX 2070", total_mib=8192, reserved_mib=406) for index in range(8))
+    start(terminal, *(replace(PHOTOS, name=f"photos-{index}", gpu_index=index) for index in range(4)), gpus=gpus)
+
+    assert [advice["actions"][-1]["command"] for advice in recommended(terminal)] == [Mentions("set resources", "3Gi")] * 4
+
+
+def test_claim_without_an_amount_of_memory_gets_the_size_that_fits(terminal):
+    pod = add_successor(terminal, start(terminal, ROLLING, LLM, MEDIA), "2Gi")
+    del terminal.objects["resourceclaims"][-1]["spec"]["devices"]["requests"][0]["exactly"]["capacity"]["requests"]["memory"]
+
+    assert commands(explained(terminal, pod))[-1] == f"{SET}2Gi"
 
 
 @pytest.mark.parametrize(("share_mib", "peak_mib", "gib"), [(4096, 2560, []), (4096, 2048, [3]), (7168, 2560, [4])])

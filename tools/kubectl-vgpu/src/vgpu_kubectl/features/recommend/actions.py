@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, replace
 from functools import cached_property
 
+from vgpu_kube import fields
 from vgpu_kube.pods.short_form import DEFAULT_CORES_PERCENT
 from vgpu_kubectl.features.advice import changes, risks, sizes
 from vgpu_kubectl.features.advice.changes import Controller, LastingChange
@@ -104,10 +105,15 @@ class _Planner:
 
 
 def _rank(suggestion: Suggestion) -> tuple[int, ...]:
-    """Sorts first what has failed, then what grows, then whole GPUs, and last the smallest saving."""
+    """Sorts first what grows, then whole GPUs, and last the smallest saving.
+
+    Of those that grow, bare pods come first, because they depend on their own GPU. Then come those that have failed.
+    """
     held, size, _ = suggestion
     limit = held.share.limit
-    return not held.has_run_out, size.fits_in(limit), bool(held.target.shares), size.memory_bytes - limit.memory_bytes
+    if size.fits_in(limit):
+        return True, bool(held.target.shares), size.memory_bytes - limit.memory_bytes
+    return False, bool(fields.controller(held.target.pod)), not held.has_run_out, size.memory_bytes - limit.memory_bytes
 
 
 def _least_bytes(suggestion: Suggestion) -> int:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from copy import copy
 from dataclasses import replace
 from decimal import Decimal
 
@@ -52,13 +53,24 @@ class Placement:
         self.needed = NO_HOLDERS.union(
             *(holders_of(claim) for claim in claims if fields.allocation(claim) or target_of_claim(claim))
         )
+        self._claim_documents, self._volumes = claims, snapshot.find_volumes(pod) or ()
+        self._select_nodes()
+
+    def only_on(self, node: Node) -> Placement:
+        """Returns the pod's placement in a cluster of this one node, without parsing its claims again."""
+        narrowed = copy(self)
+        narrowed.snapshot = replace(self.snapshot, nodes=[node])
+        narrowed._select_nodes()  # noqa: SLF001
+        return narrowed
+
+    def _select_nodes(self) -> None:
+        pod, claims, snapshot = self.document, self._claim_documents, self.snapshot
         has_devices = bool(claims or self.extended)
         self.nodes = [
             node
             for node in snapshot.nodes
             if node.name and ((has_devices and node.devices) or any(map(node.allocatable.get, self.resources)))
         ]
-        self._volumes = snapshot.find_volumes(pod) or ()
         self.closed = {node: reason for node in self.nodes if (reason := next(self._claim_obstacles(claims, node), None))}
         reasons = {node: obstacle(pod, node.document) or self.closed.get(node) for node in self.nodes}
         self.excluded = {node: reason for node, reason in reasons.items() if reason}

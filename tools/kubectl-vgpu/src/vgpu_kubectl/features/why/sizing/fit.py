@@ -18,7 +18,7 @@ from vgpu_kubectl.features.advice.rollout import plan_precaution, plan_strategy
 from vgpu_kubectl.features.why.sizing.allowances import find_allowances, unchecked_allowances
 from vgpu_kubectl.features.why.sizing.pace import Pace
 from vgpu_kubectl.features.why.sizing.proposal import Proposal
-from vgpu_kubectl.features.why.sizing.room import Room
+from vgpu_kubectl.features.why.sizing.room import Room, count_shares
 from vgpu_kubectl.features.why.sizing.state import ClusterState
 from vgpu_kubectl.features.why.snapshot import full_name
 from vgpu_kubectl.features.why.unmodeled import unmodeled_rules
@@ -104,15 +104,16 @@ def reserve(proposal: Proposal, cluster: ClusterState) -> ClusterState:
     """Returns the state for further advice. What the proposal releases stays taken, because the user may not follow it."""
     if not proposal.is_growth:
         return cluster
-    name, gpus = full_name(proposal.pod), dict(cluster.reserved_gpus)
+    name, nodes = full_name(proposal.pod), dict(cluster.reserved_nodes)
     holder = name if proposal.is_extension else f"the advice for {proposal.controller or name}"
     with suppress(Undecided):
-        for node, claim in Room(proposal, cluster).reservations(holder):
-            gpus[node] = [*gpus.get(node, ()), claim]
-    usage = Counter[str]()
+        nodes.update(Room(proposal, cluster).reserve(holder))
+    usage = dict(cluster.reserved_usage)
     for allowance in find_allowances(proposal, cluster):
-        usage |= Counter({allowance.resource: allowance.each * proposal.count - allowance.held_by(proposal.leaving)})
-    return replace(cluster, reserved_gpus=gpus, reserved_usage=[*cluster.reserved_usage, (proposal.namespace, holder, usage)])
+        added = allowance.each * proposal.count - allowance.held_by(proposal.leaving)
+        usage[proposal.namespace, allowance.resource] = allowance.reserved + Counter({holder: max(added, 0)})
+    shares = cluster.reserved_shares + proposal.count * count_shares(proposal.build(proposal.size).claims)
+    return replace(cluster, reserved_nodes=nodes, reserved_shares=shares, reserved_usage=usage)
 
 
 def _obstacles(proposal: Proposal, cluster: ClusterState) -> Iterator[str]:
@@ -183,6 +184,6 @@ def _plan_rollout(proposal: Proposal, cluster: ClusterState) -> LastingChange | 
     pace, subject = max(paces, key=lambda entry: entry[0], default=(Pace.NONE, ""))
     if pace is Pace.NONE:
         return None if is_certain else plan_precaution(controller)
-    change = plan_strategy(controller, is_one_pod_enough=pace is Pace.ONE)
+    change = plan_strategy(controller, is_one_pod_enough=pace is Pace.ONE or proposal.count == 1)
     reason = f"the rollout of {controller} needs room for an old and a new pod, and {subject} not have it"
     return change and replace(change, edit=f"{reason}, so {change.edit}")

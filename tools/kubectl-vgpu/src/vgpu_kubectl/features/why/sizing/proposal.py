@@ -14,12 +14,14 @@ from vgpu_kube.documents import Document, MutableDocument
 from vgpu_kube.pods import short_form
 from vgpu_kube.requests.asked import Kind
 from vgpu_kube.requests.topology import as_written
+from vgpu_kube.share_size import MIN_MEMORY_BYTES
 from vgpu_kubectl.features.advice.changes import Controller
 from vgpu_kubectl.features.advice.rollout import count_replicas
 from vgpu_kubectl.features.why.sizing.state import ClusterState
 from vgpu_kubectl.features.why.snapshot import full_name
 from vgpu_kubectl.features.why.tenant.view import short_forms
 from vgpu_kubectl.model.amounts import quantity
+from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.model.requests import parse_requests
 
 
@@ -112,7 +114,8 @@ class _Successor:
         if not self._shares:
             self._add_share()
         amounts = fields.requested_capacity(self._shares[0]) | self._allocated
-        self.size = Amount(memory_bytes=quantity(amounts.get("memory", 0)), cores_percent=quantity(amounts.get("cores", 100)))
+        memory_bytes = quantity(amounts.get("memory", 0)) or _smallest_gpu_bytes(cluster)  # Without an amount, a share has all.
+        self.size = Amount(memory_bytes=memory_bytes, cores_percent=quantity(amounts.get("cores", 0)) or WHOLE_PERCENT)
 
     def with_size(self, size: Amount) -> NewPod:
         memory, cores = str(size.memory_bytes), str(size.cores_percent)
@@ -153,7 +156,7 @@ class _Successor:
         for kind in resources.keys() & {"limits", "requests"}:
             resources[kind] = {name: amount for name, amount in resources[kind].items() if not _is_gpu_resource(name)}
         amounts = {
-            "memory": self._limits.get(short_form.MEMORY, 0),
+            "memory": self._limits.get(short_form.MEMORY, MIN_MEMORY_BYTES),
             "cores": self._limits.get(short_form.CORES, short_form.DEFAULT_CORES_PERCENT),
         }
         self._limits = {short_form.COUNT: str(count)}
@@ -169,6 +172,13 @@ def _claims_by_entry(pod: Document, cluster: ClusterState) -> Iterator[tuple[Doc
             yield entry, claim
         elif (name := entry.get("resourceClaimTemplateName")) and (template := namespace.find_template(name)):
             yield entry, template["spec"]
+
+
+def _smallest_gpu_bytes(cluster: ClusterState) -> int:
+    devices = (
+        device for node in cluster.free_bytes for device in node.devices if device.is_shared and "memory" in device.capacities
+    )
+    return min((int(device.capacities["memory"].total) for device in devices), default=MIN_MEMORY_BYTES)
 
 
 def _is_gpu_resource(name: str) -> bool:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from decimal import Decimal
 from functools import cache, cached_property, partial
-from itertools import islice
+from itertools import accumulate, chain, islice
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
@@ -16,12 +16,13 @@ from vgpu_kube.scheduling.allocator import Undecided, Usage
 from vgpu_kube.scheduling.claims import DeviceUse, Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kubectl.features.why import unmodeled
-from vgpu_kubectl.features.why.placement import NO_HOLDERS, Names, Placement, allocations_on
+from vgpu_kubectl.features.why.placement import NO_HOLDERS, Names, Placement, allocations_on, free_amount
 from vgpu_kubectl.features.why.shares import shown_place
 from vgpu_kubectl.features.why.sizing.pace import Pace, Space, plan_pace
 from vgpu_kubectl.features.why.sizing.proposal import Proposal
 from vgpu_kubectl.features.why.sizing.state import ClusterState
 from vgpu_kubectl.features.why.snapshot import AllocatedClaim, Node, full_name
+from vgpu_kubectl.features.why.tenant.view import gpu_requests
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.output.lists import listed
 
@@ -34,6 +35,7 @@ class Room:
 
     def __init__(self, proposal: Proposal, cluster: ClusterState) -> None:
         self._proposal, self._cluster = proposal, cluster
+        self._wanted = {"memory": proposal.size.memory_bytes, "cores": proposal.size.cores_percent}
         self._has_own_volumes = len({volumes.claim_names(pod) for pod in proposal.running}) > 1
         self._is_daemon = (fields.controller(proposal.pod) or {}).get("kind") == "DaemonSet" and not proposal.is_extension
         pod, self._claims = proposal.build(proposal.size)
@@ -45,12 +47,13 @@ class Room:
             node: frozenset(by_node[node.name]) for node in cluster.snapshot.nodes if node.name and node.name in by_node
         }
         self._not_running = proposal.leaving.difference(*by_node.values())
+        self._parsed = Placement(self._pod, self._claims, replace(cluster.snapshot, nodes=()))
         self._placement = cache(self._place)
         self._count = cache(self._count_on)
 
     def fits(self) -> bool:
         """Returns whether the new pods fit once the old ones have left."""
-        if self._fits_at_home():
+        if self._fits_at_home() or self._has_plenty(self._proposal.leaving):
             return True
         if self._is_pinned():
             return all(self._count(node, old) >= len(old) for node, old in self._homes.items())
@@ -67,7 +70,7 @@ class Room:
         spaces = [Space(old, partial(self._count, node)) for node, old in self._homes.items()]
         if self._is_pinned():
             return max((plan_pace([space]) for space in spaces), default=Pace.NONE)
-        if plan_pace(spaces, waiting=self._proposal.waiting) is Pace.NONE:  # No other node needs to be examined.
+        if plan_pace(spaces, waiting=self._proposal.waiting) is Pace.NONE or self._has_plenty(NO_HOLDERS):
             return Pace.NONE
         return plan_pace([*spaces, Space(NO_HOLDERS, lambda _: self._elsewhere)], waiting=self._proposal.waiting)
 
@@ -90,21 +93,56 @@ class Room:
             or f"{node.name} has no healthy GPU that it can use"
         )
 
-    def reservations(self, holder: str) -> Iterator[tuple[Node, AllocatedClaim]]:
-        """Yields the most that the change can take of each GPU's free capacity. It is the scheduler that chooses among them."""
-        size, count = self._proposal.size, self._proposal.count
-        wanted = {"memory": size.memory_bytes, "cores": size.cores_percent}
+    def reserve(self, holder: str) -> Iterator[tuple[Node, Node]]:
+        """Yields each node that the change can use, and a copy without the most that it can take. The scheduler will choose."""
         for node in (*self._homes, *self._other_nodes()):
-            now, after = self._free(node, NO_HOLDERS), self._free(node, self._proposal.leaving)
-            for device in self._usable(node):
-                pods = min(count, *(after.available(device, name) // amount for name, amount in wanted.items()))
-                left = {name: after.available(device, name) - pods * amount for name, amount in wanted.items()}
-                taken = {name: Decimal(max(int(now.free(device, name)) - left[name], 0)) for name in wanted}
-                if pods and any(taken.values()):
-                    yield (
-                        node,
-                        AllocatedClaim(claim=holder, holders=frozenset((holder,)), allocations=(DeviceUse(device.id, taken),)),
-                    )
+            if uses := tuple(self._most_taken(node)):
+                before, pod = self._reserved(node), self._parsed.pod
+                arriving = max(self._proposal.count - len(self._homes.get(node, ())), 0)
+                requests = {name: min(amount * arriving, free_amount(before, name)) for name, amount in pod.requests.items()}
+                claim = AllocatedClaim(claim=holder, holders=frozenset((holder,)), allocations=uses)
+                yield (
+                    node,
+                    replace(
+                        before,
+                        holdings=[*before.holdings, claim],
+                        pods=[*before.pods, replace(pod, name=holder, requests=requests)],
+                    ),
+                )
+
+    def _most_taken(self, node: Node) -> Iterator[DeviceUse]:
+        now, after = self._free(node, NO_HOLDERS), self._free(node, self._proposal.leaving)
+        unreserved = Usage(allocations_on(node, self._proposal.leaving))  # Earlier advice may have gone elsewhere.
+        for device in self._usable(node):
+            pods = min(self._proposal.count, self._shares_on(device, unreserved))
+            left = {name: max(after.available(device, name) - pods * amount, 0) for name, amount in self._wanted.items()}
+            taken = {name: Decimal(max(int(now.free(device, name)) - amount, 0)) for name, amount in left.items()}
+            if pods and any(taken.values()):
+                yield DeviceUse(device.id, taken)
+
+    def _has_plenty(self, gone: Names) -> bool:
+        """Returns whether more GPUs have room than earlier advice can take. Its shares are reserved on all, but get one each."""
+        proposal, taken = self._proposal, self._cluster.reserved_shares
+        if not taken or proposal.is_extension or self._is_pinned() or count_shares(self._claims) != 1:
+            return False
+        counts = (self._count_unreserved_gpus(node, gone) for node in chain(self._homes, self._other_nodes()))
+        return any(total >= taken + proposal.count for total in accumulate(counts))
+
+    def _count_unreserved_gpus(self, node: Node, gone: Names) -> int:
+        """Counts the GPUs that have room for a new pod, as far as the node has the CPU and memory for them."""
+        usage = Usage(allocations_on(node))
+        gpus = sum(self._shares_on(device, usage) > 0 for device in self._usable(node))
+        if len(gone & self._homes.get(node, NO_HOLDERS)) >= self._proposal.count:
+            return gpus
+        if self._parsed.lacking(node):
+            return 0
+        requests = self._parsed.pod.requests
+        return min(
+            [gpus, *(int(free_amount(node, name) // requests[name]) for name in requests.keys() & node.allocatable.keys())]
+        )
+
+    def _shares_on(self, device: PoolDevice, usage: Usage) -> int:
+        return min(usage.available(device, name) // amount for name, amount in self._wanted.items())
 
     def _for_any_replica(self, pod: Document) -> Document:
         """Omits the rules that differ among the replicas, and those that need Nodes that the user cannot see."""
@@ -148,8 +186,7 @@ class Room:
 
     def _place(self, node: Node) -> Placement:
         """Returns the pod's placement on this node alone, so that a large cluster costs only the nodes that are needed."""
-        reserved = replace(node, holdings=[*node.holdings, *self._cluster.reserved_gpus.get(node, ())])
-        placement = Placement(self._pod, self._claims, replace(self._cluster.snapshot, nodes=[reserved]))
+        placement = self._parsed.only_on(self._reserved(node))
         for request in placement.requests:
             if request.asked.device_class not in placement.snapshot.classes.selectors:
                 raise Undecided(f"the device class {request.asked.device_class} is unknown")
@@ -177,8 +214,11 @@ class Room:
             dict.fromkeys(device for request in requests for device in request.select(node.devices) if is_usable(request, device))
         )
 
+    def _reserved(self, node: Node) -> Node:
+        return self._cluster.reserved_nodes.get(node, node)
+
     def _free(self, node: Node, gone: Names) -> Usage:
-        return Usage(allocations_on(self._placement(node).snapshot.nodes[0], gone))
+        return Usage(allocations_on(self._reserved(node), gone))
 
     def _describe(self, node: Node, device: PoolDevice) -> str:
         """Describes a GPU's memory and its holders, or its compute if that is the scarcer one."""
@@ -189,10 +229,14 @@ class Room:
         capacity, show = ("cores", "{} % compute".format) if lacks_cores else ("memory", format_quantity)
         total, held = int(device.capacities[capacity].total), Counter[str]()
         overlapping = {other.id for other in node.devices if other.overlaps(device)}
-        for holding in self._placement(node).snapshot.nodes[0].holdings:
+        for holding in self._reserved(node).holdings:
             for holder in sorted(holding.holders - self._proposal.leaving)[:1]:
                 held[holder] += sum(
                     int(use.consumed.get(capacity, total)) for use in holding.allocations if use.device in overlapping
                 )
         holders = listed([f"{name} holds {show(amount)}" for name, amount in (+held).most_common()])
         return f"{shown_place(device)}, has {show(total)}{f', of which {holders}' if holders else ''}"
+
+
+def count_shares(claims: Sequence[Document]) -> int:
+    return sum(asked.count for asked in gpu_requests(claims))
