@@ -236,8 +236,10 @@ def _add_device_plugin_account(objects: dict[str, Object]) -> None:
 
 
 def _comparable(objects: dict[str, Object]) -> dict[str, Object]:
-    """Without the chart's hooks and Helm's labels. Sorts the lists in which kustomize moves patched items to the front."""
+    """Without the chart's hooks, checksums and labels. Sorts the lists in which kustomize moves patched items to the front."""
     for manifest in objects.values():
+        if list(manifest["metadata"].get("annotations", ())) == ["checksum/pod-template"]:
+            del manifest["metadata"]["annotations"]
         for metadata in (manifest["metadata"], manifest.get("spec", {}).get("template", {}).get("metadata", {})):
             metadata["labels"] = {key: value for key, value in metadata.get("labels", {}).items() if key not in HELM_LABELS}
     for pod in (

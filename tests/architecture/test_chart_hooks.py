@@ -63,3 +63,22 @@ def test_hooks_tolerate_the_taints_of_the_workloads(common: list[Object] | None,
 )
 def test_the_notes_follow_the_values(values: Object, text: str, is_shown: bool) -> None:
     assert (text in _notes(values)) is is_shown
+
+
+@pytest.mark.parametrize(
+    ("ignored", "cause"),
+    [
+        ("packing.enabled=false", "components.packing=true"),
+        ("components.packing=false", "packing.enabled=true"),
+        ("components.mps=false", "mps.enabled=true"),
+        ("components.device-plugin=false", "devicePlugin.enabled=true"),
+        ("components.eager-claims=false", "components.without-nri=true"),
+        ("components.without-nvidia-runtime=false", "components.bottlerocket=true"),
+        ("components.gpu-operator=false", "platform=gpu-operator"),
+    ],
+)
+def test_notes_warn_of_a_false_that_another_value_overrides(ignored: str, cause: str) -> None:
+    install = ("install", "vgpu", CHART, "--dry-run=client", f"--set=preflight=false,{cause}")
+
+    assert f"WARNING: {ignored} has no effect, because {cause} enables that component" in helm(*install, f"--set={ignored}")
+    assert "=false has no effect" not in helm(*install)

@@ -27,6 +27,7 @@ from vgpu_testkit.messages import Mentions
 
 DRA = "/apis/resource.k8s.io/v1"
 CONFIG_MAPS = "/api/v1/namespaces/kube-system/configmaps"
+RUNTIME_CLASSES = "/apis/node.k8s.io/v1/runtimeclasses"
 NODE_POOLS = "/apis/karpenter.sh/v1/nodepools"
 # Without the webhook, which has no pod here.
 VALUES = "platform=generic,runtimeClassName=,image.registry=registry.example.com,components.webhook=false,labelNamespace=false"
@@ -65,9 +66,9 @@ class Site:
         options = ("--namespace=vgpu-manager", f"--set={VALUES}", f"--set={values}", "--no-hooks", *options)
         return helm(verb, "vgpu", CHART, *options, major=major, kubeconfig=self.kubeconfig)
 
-    def install(self, values):
-        self.helm("install", values, "--create-namespace")
+    def install(self, values, *options, major=4):
         self._stack.callback(helm, "uninstall", "vgpu", "--namespace=vgpu-manager", "--no-hooks", kubeconfig=self.kubeconfig)
+        self.helm("install", values, "--create-namespace", *options, major=major)
 
     def notes(self, values, verb="install", major=4):
         return self.helm(verb, values, "--dry-run=server", major=major).partition("NOTES:")[2]
@@ -221,6 +222,37 @@ def test_taint_with_two_effects_gets_one_toleration(mixed_site):
         mixed_site.notes(SHARES)
 
 
+def test_missing_handler_is_an_error_unless_another_node_may_have_it(mixed_site):
+    values = f"{SHARES},runtimeClassName=nvidia"
+    mixed_site.create(RUNTIME_CLASSES, {"metadata": {"name": "nvidia"}, "handler": "nvidia"})
+    _list_handlers(mixed_site, "", "runc", "nvidia-container-runtime")
+    with pytest.raises(HelmFailed, match=r"node-a has no handler nvidia, .*restart k3s.*\(nvidia-container-runtime, runc\)"):
+        mixed_site.notes(values)
+
+    mixed_site.add_node(gpu_node("lists-no-handlers", labels=POOL))
+    assert mixed_site.warnings(values) == [Mentions("runtime of node-a has no handler nvidia")]
+
+    _list_handlers(mixed_site, "", "nvidia")
+    assert mixed_site.warnings(values) == []
+
+
+@pytest.mark.parametrize("major", MAJORS)
+def test_repeated_installation_is_checked_like_the_first_until_it_succeeds(site, major):
+    values = f"{SHARES},runtimeClassName=gpu"
+    site.create(RUNTIME_CLASSES, {"metadata": {"name": "gpu"}, "handler": "nvidia"})
+    site.add_node(gpu_node("without-gpus"))
+    with pytest.raises(HelmFailed, match="deadline"):  # no pod starts here
+        site.install(values, "--wait", "--timeout=1s", major=major)
+
+    _list_handlers(site, "runc")
+    with pytest.raises(HelmFailed, match=r"this installation cannot work:\s.*has no handler nvidia"):
+        site.helm("upgrade", values, "--install", major=major)
+    _list_handlers(site, "nvidia")
+
+    assert "WARNING: the pool serves only shares" in site.helm("upgrade", values, "--install", major=major)
+    assert site.warnings(values, "upgrade", major) == []
+
+
 def test_neither_an_installation_nor_an_upgrade_takes_the_resource_of_another_class(site):
     error = f"the DeviceClass gpu.nvidia.com already serves {GPU}, .*: set sharesOnly=true"
     site.create(f"{DRA}/deviceclasses", NVIDIA_CLASS)
@@ -279,6 +311,10 @@ def test_remedy_of_doctor_releases_a_gpu_that_no_controller_holds_any_longer(sit
     site.run(*shlex.split(re.findall("`(.*?)`", finding)[0]))
 
     assert site.api.get(rules)["items"] == []
+
+
+def _list_handlers(site, *names):
+    site.api.patch("/api/v1/nodes/node-a/status", {"status": {"runtimeHandlers": [{"name": name} for name in names]}})
 
 
 def _schedule_plain_pod(site, name):

@@ -206,6 +206,17 @@ def test_taint_that_came_after_the_pods_needs_a_toleration(site):
     assert warnings == []
 
 
+def test_node_that_autoscalers_drain_blocks_no_upgrade_and_gets_new_pods(site):
+    taints = [{"key": key, "effect": "NoSchedule"} for key in ("karpenter.sh/disrupted", "ToBeDeletedByClusterAutoscaler")]
+    site.api.patch("/api/v1/nodes/node-a", {"spec": {"taints": taints}})
+    try:
+        assert site.upgrade({"image": {"tag": "next"}, "tolerations": []}, "--dry-run=server") == []
+        site.api.delete(OUR_PODS, grace_s=0)
+        site.wait_for_nodes(INSTALLED)
+    finally:
+        site.api.patch("/api/v1/nodes/node-a", {"spec": {"taints": None}})
+
+
 def test_component_can_be_disabled_and_the_check_can_be_skipped(site):
     assert site.upgrade({"components": {"monitor": False}}, "--dry-run=server") == []
     assert site.upgrade({"nodeSelector": {"pool": "other"}, "preflight": False}, "--dry-run=server") == []

@@ -9,7 +9,7 @@ platform: ""
 sharesOnly: false
 
 # Checks the cluster before the first installation, and fails if the driver cannot work there. An upgrade checks what it enables,
-# and fails if it would remove our pods from a node whose GPUs are in use.
+# and fails if it would remove our pods from a node whose GPUs are in use. Both fail if our pods would preempt others.
 preflight: true
 
 global:
@@ -72,15 +72,16 @@ components:
   monitor: null
   resources: null
   webhook: null
+  # From here on, null means disabled, unless another value enables the component.
   # Node setup
   cgroup-mode: false
   driver-memory-limits: false  # experimental
-  eager-claims: false
+  eager-claims: null
   gpu-hotplug: false
   gpu-setup: false
   shared-loads: false
   without-nri: false
-  without-nvidia-runtime: false
+  without-nvidia-runtime: null
   # Scheduling
   autoscaling: false  # needs karpenter
   karpenter: null  # null means enabled with platform, and extended-resource or sharesOnly
@@ -90,9 +91,9 @@ components:
   startup-taint: false
   # Platforms
   bottlerocket: false
-  default-nvidia-runtime: false  # EKS, AKS
-  gke-cos: false
-  gpu-operator: false
+  default-nvidia-runtime: null  # EKS, AKS
+  gke-cos: null
+  gpu-operator: null
   k0s: false
   microk8s: false
   openshift: false  # usually with gpu-operator
@@ -109,11 +110,11 @@ components:
   old-dashboards: false
   prometheus: false
   # Extended resources
-  device-plugin: false
+  device-plugin: null
   extended-resource: null  # null means enabled with platform, except with sharesOnly or device-plugin
   gds: false
   gpu-labels: false
-  mps: false
+  mps: null
   nvidia-device-classes: false
   old-names: false
   privileged-device-plugin: false
@@ -173,7 +174,7 @@ mps:
   enabled: null
 # Runs on dra-plugin's nodes, with components.gpu-setup.
 gpuSetup: {}
-# One replica, installed with the components that need it. It has no updateStrategy.
+# One replica, installed with the components that need it.
 controller: {}
 
 # Settings of components.

@@ -2,7 +2,7 @@
 (context, template of a workload, container -> its service's values): renders the workload, and merges these values into it:
 podLabels, podAnnotations, and each service's resources, extraArgs, extraEnv, extraVolumes and extraVolumeMounts.
 They are merged instead of appended, so that they can override what the template sets. Without them, and except on OpenShift, the
-text stays as it is.
+text stays as it is, apart from the checksum.
 */}}
 {{- define "vgpu.withExtras" }}
   {{- $ := first . }}
@@ -24,8 +24,12 @@ text stays as it is.
     {{- with $service.extraVolumeMounts }}{{ include "vgpu.merge" (list $container (dict "volumeMounts" .)) }}{{ end }}
     {{- with $service.extraVolumes }}{{ include "vgpu.merge" (list $pod.spec (dict "volumes" .)) }}{{ end }}
   {{- end }}
-  {{- deepEqual $workload (fromYaml $text) | ternary (trim $text) (toYaml $workload) }}
+  {{- $metadata := printf "\nmetadata:\n  annotations: {%s: %q}\n" (include "vgpu.checksumAnnotation" .) (toJson $pod | sha256sum) }}
+  {{- deepEqual $workload (fromYaml $text) | ternary (trim $text) (toYaml $workload) | replace "\nmetadata:\n" $metadata }}
 {{- end }}
+
+{{/* By this annotation of a workload, the preflight recognizes an upgrade that replaces none of its pods. */}}
+{{- define "vgpu.checksumAnnotation" }}checksum/pod-template{{ end }}
 
 {{/* (object, values): merges in place. nil removes a field. Variables, volumes and mounts are matched as Kubernetes does. */}}
 {{- define "vgpu.merge" }}

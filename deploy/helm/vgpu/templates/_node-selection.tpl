@@ -54,7 +54,7 @@
   {{- $pod := first . }}
   {{- $keys := list }}
   {{- range $taint := ((last .).spec).taints }}
-    {{- $isTolerated := or (eq .effect "PreferNoSchedule") (regexMatch `^node\.(cloudprovider\.)?kubernetes\.io/` .key) }}
+    {{- $isTolerated := or (eq .effect "PreferNoSchedule") (include "vgpu.preflight.isBuiltInTaint" .) }}
     {{- range $pod.tolerations }}
       {{- $hasValue := or (eq (.operator | default "") "Exists") (eq (.value | default "") ($taint.value | default "")) }}
       {{- if and $hasValue (has (.key | default "") (list "" $taint.key)) (has (.effect | default "") (list "" $taint.effect)) }}
@@ -64,4 +64,9 @@
     {{- if not $isTolerated }}{{ $keys = append $keys .key }}{{ end }}
   {{- end }}
   {{- range uniq $keys }} {key: {{ . }}, operator: Exists}{{ end }}
+{{- end }}
+
+{{/* (taint): not empty if Kubernetes sets it, as for a node that is cordoned or not ready. */}}
+{{- define "vgpu.preflight.isBuiltInTaint" }}
+  {{- if or (hasPrefix "node.kubernetes.io/" .key) (hasPrefix "node.cloudprovider.kubernetes.io/" .key) }}true{{ end }}
 {{- end }}

@@ -4,7 +4,7 @@
 {{- define "vgpu.preflight.descheduler" }}
   {{- $root := first . }}
   {{- $key := "status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption" }}
-  {{- if and (include "vgpu.has" (list $root "preemption")) (or $root.Release.IsInstall (not (lookup "rbac.authorization.k8s.io/v1" "ClusterRole" "" "vgpu-controller-preemption"))) }}
+  {{- if and (include "vgpu.has" (list $root "preemption")) (or (include "vgpu.preflight.isFirst" $root) (not (lookup "rbac.authorization.k8s.io/v1" "ClusterRole" "" "vgpu-controller-preemption"))) }}
     {{- $names := list }}
     {{- range $workload := concat ((lookup "apps/v1" "Deployment" "" "").items | default list) ((lookup "batch/v1" "CronJob" "" "").items | default list) }}
       {{- $pod := (.spec.jobTemplate | default $workload).spec.template.spec }}

@@ -4,11 +4,11 @@
 {{- define "vgpu.preflight.extendedResource" }}
   {{- $ := first . }}
   {{- if and (not $.Values.devicePluginOnly) ($.Capabilities.APIVersions.Has "resource.k8s.io/v1") }}
-    {{- $served := and $.Release.IsUpgrade (dig "spec" "extendedResourceName" "" (lookup "resource.k8s.io/v1" "DeviceClass" "" "gpu-manager")) }}
+    {{- $served := and (not (include "vgpu.preflight.isFirst" $)) (dig "spec" "extendedResourceName" "" (lookup "resource.k8s.io/v1" "DeviceClass" "" "gpu-manager")) }}
     {{- if and (include "vgpu.has" (list $ "extended-resource")) (not $served) }}
       {{- include "vgpu.preflight.takenResource" . }}
       {{- include "vgpu.preflight.hami" (last .) }}
-    {{- else if and $.Values.sharesOnly (not (last .).isOneNode) (or $.Release.IsInstall $served) (not (include "vgpu.has" (list $ "device-plugin"))) }}
+    {{- else if and $.Values.sharesOnly (not (last .).isOneNode) (or (include "vgpu.preflight.isFirst" $) $served) (not (include "vgpu.has" (list $ "device-plugin"))) }}
       {{- include "vgpu.preflight.plainPods" . }}
     {{- end }}
   {{- end }}

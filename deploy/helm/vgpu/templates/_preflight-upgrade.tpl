@@ -19,7 +19,7 @@ Finds the nodes from which an upgrade removes our pods. The DaemonSet controller
       {{- $subject := "it" }}
       {{- $remedy := "Correct the values" }}
       {{- if hasPrefix "tolerations" $cause }}
-        {{- /* A NoSchedule taint removes no running pod, but a template cannot tell whether this upgrade starts a rollout. */}}
+        {{- /* A NoSchedule taint removes no running pod, but the next rollout does, whatever starts it. */}}
         {{- $subject = "a rollout" }}
         {{- $remedy = "Remove the taint from the node, add that to tolerations (the value replaces the default list)" }}
       {{- end }}

@@ -1,12 +1,16 @@
 {{/*
 Finds what keeps a first installation from working, or what it would break elsewhere. `helm template` sees only the version. An
-upgrade checks only what it newly enables, and which nodes it leaves. A pool that is scaled to zero has no nodes to check, so it gets
-warnings only.
+upgrade checks only what it newly enables, which nodes it leaves, and whether its pods have room. A pool that is scaled to zero has
+no nodes to check, so it gets warnings only.
 */}}
 
 {{- define "vgpu.preflight" }}
-  {{- with (include "vgpu.preflight.findings" . | fromJson).errors }}
-    {{- $words := $.Release.IsUpgrade | ternary (list "upgrade" "upgrade") (list "installation" "install") }}
+  {{- $errors := (include "vgpu.preflight.findings" . | fromJson).errors }}
+  {{- if and (ne (toString .Values.preflight) "false") (not (include "vgpu.hook.isOffline" .)) }}
+    {{- $errors = include "vgpu.preflight.headroom" . | append $errors | compact }}
+  {{- end }}
+  {{- with $errors }}
+    {{- $words := include "vgpu.preflight.isFirst" $ | empty | ternary (list "upgrade" "upgrade") (list "installation" "install") }}
     {{- fail (printf "this %s cannot work:\n- %s\nTo %s anyway, set preflight=false. See docs/reference/preflight.md" (first $words) (join "\n- " .) (last $words)) }}
   {{- end }}
 {{- end }}
@@ -19,14 +23,14 @@ its `obstacles` are warnings.
   {{- $found := dict "errors" list "obstacles" list "warnings" list "isOneNode" false }}
   {{- if ne (toString .Values.preflight) "false" }}
     {{- $version := .Capabilities.KubeVersion.Version }}
-    {{- if and .Release.IsInstall .Values.platform (not .Values.devicePluginOnly) (semverCompare "<1.36.2-0" $version) }}
+    {{- if and (include "vgpu.preflight.isFirst" .) .Values.platform (not .Values.devicePluginOnly) (semverCompare "<1.36.2-0" $version) }}
       {{- $text := printf "Kubernetes %s cannot serve both shares and nvidia.com/gpu through DRA: upgrade to 1.36.2 or newer, or set devicePluginOnly=true (for helm template, pass --kube-version)" $version }}
       {{- include "vgpu.preflight.add" (list $found "errors" $text) }}
     {{- end }}
     {{- if not (include "vgpu.hook.isOffline" .) }}
       {{- $nodes := (lookup "v1" "Node" "" "").items | default list }}
       {{- $_ := set $found "isOneNode" (eq (len $nodes) 1) }}
-      {{- if .Release.IsInstall }}{{ include "vgpu.preflight.cluster" (list . $nodes $found) }}{{ end }}
+      {{- if include "vgpu.preflight.isFirst" . }}{{ include "vgpu.preflight.cluster" (list . $nodes $found) }}{{ end }}
       {{- include "vgpu.preflight.excludedNodes" (list . $nodes $found) }}
       {{- include "vgpu.preflight.disruptionBudget" (list . $nodes $found) }}
       {{- include "vgpu.preflight.extendedResource" (list . $found) }}
@@ -36,6 +40,23 @@ its `obstacles` are warnings.
   {{- $severity := empty .Values.platform | ternary "warnings" "errors" }}
   {{- range $found.obstacles }}{{ include "vgpu.preflight.add" (list $found $severity .) }}{{ end }}
   {{- pick $found "errors" "warnings" "isOneNode" | toJson }}
+{{- end }}
+
+{{/*
+Not empty until a revision has been deployed. After a failed or interrupted installation, `helm upgrade --install` is an upgrade for
+Helm, which keeps each revision in a Secret. The result is stored in the context.
+*/}}
+{{- define "vgpu.preflight.isFirst" }}
+  {{- if and .Release.IsUpgrade (not (hasKey . "vgpuIsRepeated")) }}
+    {{- $states := list }}
+    {{- range (lookup "v1" "Secret" .Release.Namespace "").items }}
+      {{- if and (eq .type "helm.sh/release.v1") (eq .metadata.labels.name $.Release.Name) }}
+        {{- $states = append $states .metadata.labels.status }}
+      {{- end }}
+    {{- end }}
+    {{- $_ := set . "vgpuIsRepeated" (and $states (not (has "deployed" $states)) (not (has "superseded" $states))) }}
+  {{- end }}
+  {{- if or .Release.IsInstall .vgpuIsRepeated }}true{{ end }}
 {{- end }}
 
 {{/* (findings, name of a list, text): appends in place. */}}
@@ -61,7 +82,10 @@ its `obstacles` are warnings.
   {{- else }}
     {{- include "vgpu.preflight.labels" (list $pod $others $found) }}
   {{- end }}
-  {{- if and $pod.runtimeClassName (not (lookup "node.k8s.io/v1" "RuntimeClass" "" $pod.runtimeClassName)) }}
+  {{- $runtimeClass := and $pod.runtimeClassName (lookup "node.k8s.io/v1" "RuntimeClass" "" $pod.runtimeClassName) }}
+  {{- if $runtimeClass }}
+    {{- include "vgpu.preflight.handler" (list $runtimeClass $selected $found) }}
+  {{- else if $pod.runtimeClassName }}
     {{- $text := printf "the RuntimeClass %s does not exist: on a managed cluster, set platform=eks, platform=aks or platform=gke; elsewhere, create it, or set runtimeClassName, or components.without-nvidia-runtime=true" $pod.runtimeClassName }}
     {{- include "vgpu.preflight.add" (list $found (empty $selected | ternary "warnings" "errors") $text) }}
   {{- end }}
@@ -70,6 +94,28 @@ its `obstacles` are warnings.
     {{- include "vgpu.preflight.validator" (list $ (concat $selected $others) $found) }}
     {{- include "vgpu.preflight.autoscaler" (list $ $selected $found) }}
     {{- include "vgpu.preflight.nodePools" (list $ $pod $selected $found) }}
+  {{- end }}
+{{- end }}
+
+{{/*
+(RuntimeClass, selected nodes, findings): reports the nodes that list their runtime's handlers, but not this one. It is an error if
+no node remains. k3s creates the class even if it has not found NVIDIA's runtime.
+*/}}
+{{- define "vgpu.preflight.handler" }}
+  {{- $class := first . }}
+  {{- $lacking := list }}
+  {{- $others := list }}
+  {{- range index . 1 }}
+    {{- $handlers := list }}
+    {{- range (.status).runtimeHandlers }}{{ $handlers = append $handlers .name }}{{ end }}
+    {{- if and $handlers (not (has $class.handler $handlers)) }}
+      {{- $lacking = append $lacking .metadata.name }}
+      {{- $others = concat $others $handlers | compact | uniq }}
+    {{- end }}
+  {{- end }}
+  {{- if $lacking }}
+    {{- $text := printf "the container runtime of %s has no handler %s, which the RuntimeClass %s names: install the NVIDIA Container Toolkit, configure the runtime for it, and restart the runtime (on k3s, only install it and restart k3s). If one of its handlers (%s) is NVIDIA's, recreate the RuntimeClass with that one" (include "vgpu.preflight.names" $lacking) $class.handler $class.metadata.name (sortAlpha $others | join ", " | default "none has a name") }}
+    {{- include "vgpu.preflight.add" (list (last .) (eq (len $lacking) (len (index . 1)) | ternary "errors" "warnings") $text) }}
   {{- end }}
 {{- end }}
 
@@ -143,7 +189,7 @@ its `obstacles` are warnings.
 {{- define "vgpu.preflight.disruptionBudget" }}
   {{- $ := first . }}
   {{- $hasBudget := and (include "vgpu.has" (list $ "webhook")) (gt (int $.Values.webhook.replicas) 1) }}
-  {{- if and $hasBudget (not (lookup "policy/v1" "PodDisruptionBudget" $.Release.Namespace "vgpu-webhook")) }}
+  {{- if and $hasBudget (or (include "vgpu.preflight.isFirst" $) (not (lookup "policy/v1" "PodDisruptionBudget" $.Release.Namespace "vgpu-webhook"))) }}
     {{- $pod := (include "vgpu.webhook" $ | fromYaml).spec.template.spec }}
     {{- $usable := list }}
     {{- range index . 1 }}
@@ -163,7 +209,7 @@ the findings, which are computed twice, because it lists all pods.
 {{- define "vgpu.preflight.olderPods" }}
   {{- $waiting := list }}
   {{- $pods := list }}
-  {{- if and .Release.IsInstall (ne (toString .Values.preflight) "false") (include "vgpu.has" (list . "webhook")) }}
+  {{- if and (ne (toString .Values.preflight) "false") (include "vgpu.preflight.isFirst" .) (include "vgpu.has" (list . "webhook")) }}
     {{- $pods = (lookup "v1" "Pod" "" "").items }}
   {{- end }}
   {{- range $pod := $pods }}

@@ -35,7 +35,7 @@
   {{- range list "monitor" "webhook" "devicePlugin" "mps" }}
     {{- $own := (get $.Values . | default dict).enabled }}
     {{- $component := get $.Values.components (kebabcase .) }}
-    {{- /* false is the default of the last two components, so it is no conflict. */}}
+    {{- /* --reuse-values can keep false as the default of the last two components, so it gets only a warning. */}}
     {{- if and (kindIs "bool" $own) (kindIs "bool" $component) (or $component (has . (list "monitor" "webhook"))) (ne $own $component) }}
       {{- fail (printf "%s.enabled conflicts with components.%s: give both the same value" . (kebabcase .)) }}
     {{- end }}
@@ -60,6 +60,26 @@
       {{- end }}
     {{- end }}
   {{- end }}
+{{- end }}
+
+{{/* JSON: a warning for each `false` that another value overrides. It is no error, because installations have such values. */}}
+{{- define "vgpu.validate.overridden" }}
+  {{- $platform := print "platform=" .Values.platform }}
+  {{- $causes := dict "default-nvidia-runtime" $platform "gke-cos" $platform "gpu-operator" $platform }}
+  {{- $causes = merge $causes (dict "packing" "packing.enabled=true" "mps" "mps.enabled=true" "eager-claims" "components.without-nri=true") }}
+  {{- $_ := set $causes "device-plugin" (empty .Values.devicePluginOnly | ternary "devicePlugin.enabled=true" "devicePluginOnly=true") }}
+  {{- $_ = set $causes "without-nvidia-runtime" (empty .Values.components.bottlerocket | ternary "the component gke-cos" "components.bottlerocket=true") }}
+  {{- $text := "%s=false has no effect, because %s enables that component: change one of them" }}
+  {{- $warnings := list }}
+  {{- range $name, $cause := $causes }}
+    {{- if and (eq (get $.Values.components $name | toString) "false") (include "vgpu.has" (list $ $name)) }}
+      {{- $warnings = append $warnings (printf $text (print "components." $name) $cause) }}
+    {{- end }}
+  {{- end }}
+  {{- if and (eq (toString (.Values.packing).enabled) "false") .Values.components.packing }}
+    {{- $warnings = append $warnings (printf $text "packing.enabled" "components.packing=true") }}
+  {{- end }}
+  {{- toJson $warnings }}
 {{- end }}
 
 {{- define "vgpu.validate.sharesOnly" }}
@@ -105,7 +125,7 @@
 
 {{- define "vgpu.validate.updates" }}
   {{- $strategies := dict "updateStrategy" .Values.updateStrategy }}
-  {{- range list "draPlugin" "monitor" "webhook" "devicePlugin" "mps" "gpuSetup" "librarySet" }}
+  {{- range list "draPlugin" "monitor" "webhook" "controller" "devicePlugin" "mps" "gpuSetup" "librarySet" }}
     {{- $_ := set $strategies (print . ".updateStrategy") (get $.Values . | default dict).updateStrategy }}
   {{- end }}
   {{- range $name, $strategy := $strategies }}
@@ -114,7 +134,7 @@
       {{- $stops := not (has (toString (.maxUnavailable | default 0)) (list "0" "0%")) }}
       {{- if ne ($strategy.type | default "RollingUpdate") "RollingUpdate" }}
         {{- fail (printf "%s.rollingUpdate has no effect with the type %s: remove one of them" $name $strategy.type) }}
-      {{- else if and (eq $surges $stops) (not (and $surges (hasPrefix "webhook" $name))) }}
+      {{- else if and (eq $surges $stops) (not (and $surges (regexMatch "^(webhook|controller)" $name))) }}
         {{- fail (printf "%s.rollingUpdate: exactly one of maxSurge and maxUnavailable must be above 0" $name) }}
       {{- else if and $surges (hasPrefix "mps" $name) }}
         {{- fail (printf "%s.rollingUpdate.maxSurge must be 0, because a GPU has one MPS daemon: use maxUnavailable" $name) }}

@@ -62,6 +62,9 @@ spec:
     matchLabels:
       app.kubernetes.io/name: vgpu-manager
       app.kubernetes.io/component: controller
+  {{- with include "vgpu.updateStrategy" $own.updateStrategy }}
+  strategy: {{ . }}
+  {{- end }}
   template:
     metadata:
       labels:

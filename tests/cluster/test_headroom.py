@@ -1,0 +1,235 @@
+"""Our pods preempt no others unannounced. Helm, the API server, the scheduler and the controllers are real.
+
+The tests play kubelet: a bound pod becomes Ready, and a deleted one keeps its room until the scheduler has seen the new pods.
+"""
+
+import json
+import os
+import re
+import shlex
+from argparse import Namespace
+from contextlib import ExitStack, suppress
+from unittest import mock
+
+import pytest
+
+from vgpu_kubectl.commands.doctor import doctor
+from vgpu_kubectl.transport.api import open_api
+from vgpu_placement import control_plane
+from vgpu_simulator.cluster.api import ApiError
+from vgpu_simulator.cluster.programs import DEFAULT_RELEASE, find_programs
+from vgpu_simulator.polling import wait_until
+from vgpu_testkit.helm import CHART, MAJORS, HelmFailed, helm
+from vgpu_testkit.kubectl.mixed_cluster import POOL, gpu_node
+from vgpu_testkit.messages import Mentions
+from vgpu_testkit.used_machine.scene import NODE
+
+PODS, OUR_PODS = "/api/v1/namespaces/default/pods", "/api/v1/namespaces/vgpu-manager/pods"
+APPS = "/apis/apps/v1/namespaces/vgpu-manager"
+LINUX = {"kubernetes.io/os": "linux"}
+ROOM = {"cpu": "4", "memory": "16Gi", "pods": "110"}
+VALUES = "--set=runtimeClassName=,image.registry=registry.example.com,labelNamespace=false,webhook.replicas=1"
+NEXT, DRY_RUN = "--set=image.tag=next", "--dry-run=server"
+IN_PLACE = "draPlugin.updateStrategy.rollingUpdate.maxSurge=0,draPlugin.updateStrategy.rollingUpdate.maxUnavailable=10%"
+USED_MIB = 4096 + 528  # the job's and ours
+
+
+def container(name, **requests):
+    return {"name": name, "image": "none", "resources": {"requests": requests}}
+
+
+class Site:
+    """One node with a job of 1 CPU and 4Gi."""
+
+    def __init__(self, plane, kubectl, stack):
+        self.api, self.major = plane.api, 4
+        self._kubeconfig, self._kubectl, self._stack = plane.kubeconfig("admin"), kubectl, stack
+        self.create("/api/v1/nodes", gpu_node(NODE, ROOM, POOL | LINUX))
+        self.run_pod("job", containers=[container("main", cpu="1", memory="4Gi")])
+        stack.callback(self._remove_all)
+
+    def create(self, collection, document):
+        self.api.create(collection, document)
+        self._stack.callback(self.api.delete, f"{collection}/{document['metadata']['name']}")
+
+    def run_pod(self, name, **spec):
+        self.api.create(PODS, {"metadata": {"name": name}, "spec": {"nodeName": NODE, **spec}})
+
+    def set_allocatable(self, **amounts):
+        self.api.patch(f"/api/v1/nodes/{NODE}/status", {"status": {"allocatable": amounts}})
+
+    def helm(self, *options):
+        common = ("--install", "--namespace=vgpu-manager", "--create-namespace", "--reset-then-reuse-values", "--no-hooks")
+        return helm("upgrade", "vgpu", CHART, *common, VALUES, *options, major=self.major, kubeconfig=self._kubeconfig)
+
+    def error(self, *options):
+        with pytest.raises(HelmFailed, match="cannot work") as failure:
+            self.helm(*options)
+        return re.search(r"this \w+ cannot work.*(?=\nTo \w+ anyway)", str(failure.value), re.S)[0]
+
+    def roll_out(self, *options):
+        """Returns the tags of the running dra-plugin, webhook and controller."""
+        self.helm(*options)
+        wait_until(self._advance, "the rollout is complete", timeout_s=120)
+        return set(re.findall(r"/vgpu-(?:dra-plugin|webhook):([^\"]+)", json.dumps(self.api.get(OUR_PODS))))
+
+    def has_job(self):
+        return self.api.exists(f"{PODS}/job") and "deletionTimestamp" not in self.api.get(f"{PODS}/job")["metadata"]
+
+    def headroom_findings(self):
+        with open_api([f"--kubeconfig={self._kubeconfig}"], namespace="default", program=str(self._kubectl)) as api:
+            findings = doctor(Namespace(node=""), api).document["findings"]
+        return [finding["said"] for finding in findings if "would preempt" in finding["said"]]
+
+    def _advance(self):
+        pods = self.api.get("/api/v1/pods")["items"]
+        is_seen = all("nodeName" in pod["spec"] or "conditions" in pod["status"] for pod in pods)
+        for pod in pods:
+            path = "/api/v1/namespaces/{namespace}/pods/{name}".format(**pod["metadata"])
+            with suppress(ApiError):  # the pod is gone
+                if "deletionTimestamp" in pod["metadata"] and is_seen:
+                    self.api.delete(path, grace_s=0)
+                elif "nodeName" in pod["spec"] and pod["status"]["phase"] == "Pending":
+                    ready = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+                    self.api.patch(f"{path}/status", {"status": ready})
+        workloads = [workload for kind in ("daemonsets", "deployments") for workload in self.api.get(f"{APPS}/{kind}")["items"]]
+        phases = [pod["status"]["phase"] for pod in self.api.get(OUR_PODS)["items"]]
+        return all(map(_is_updated, workloads)) and phases == ["Running"] * len(workloads)
+
+    def _remove_all(self):
+        helm("uninstall", "vgpu", "--namespace=vgpu-manager", "--no-hooks", "--ignore-not-found", kubeconfig=self._kubeconfig)
+        collections = (f"{APPS}/replicasets", f"{APPS}/controllerrevisions", OUR_PODS, PODS)
+
+        def collect_garbage():
+            left = [collection for collection in collections if self.api.get(collection)["items"]]
+            for collection in left:
+                self.api.delete(collection, grace_s=0)
+            return not left
+
+        wait_until(collect_garbage, "no pod remains")
+
+
+def _is_updated(workload):
+    status = workload["status"]
+    is_observed = status.get("observedGeneration") == workload["metadata"]["generation"]
+    return is_observed and status.get("updatedReplicas", status.get("updatedNumberScheduled")) == 1
+
+
+def remedy(error):
+    return shlex.split(error.splitlines()[-1])
+
+
+@pytest.fixture(scope="module")
+def programs():
+    return find_programs()[os.environ.get("K8S") or DEFAULT_RELEASE]
+
+
+@pytest.fixture(scope="module")
+def plane(programs):
+    controllers = f"{control_plane._CONTROLLERS},daemonset-controller"
+    with mock.patch.object(control_plane, "_CONTROLLERS", controllers), control_plane.control_plane(programs) as running:
+        yield running
+
+
+@pytest.fixture
+def site(plane, programs):
+    with ExitStack() as stack:
+        yield Site(plane, programs.folder / "kubectl", stack)
+
+
+def test_upgrade_of_a_nearly_full_node_fails_and_its_remedy_keeps_the_job(site):
+    site.roll_out()
+    site.set_allocatable(memory=f"{USED_MIB + 200}Mi")
+
+    error = site.error(NEXT)
+
+    assert error == (
+        "this upgrade cannot work:\n- our new pods would preempt other pods, because these nodes lack unrequested resources: "
+        f"{NODE} (248Mi of memory). Free that much, or update in place. While a node's driver restarts, GPU pods cannot start "
+        "there and new CUDA processes in its shares fail, and no old pod keeps serving if the new one is broken. `helm rollback` "
+        "would restore the old strategy unchecked: see docs/operate/upgrade.md#full-nodes. To update in place, "
+        f"repeat the command with:\n  --set {IN_PLACE}"
+    )
+    assert site.headroom_findings() == [Mentions(f"{NODE} (248Mi of memory)")]
+    assert (site.roll_out(NEXT, *remedy(error)), site.has_job(), site.headroom_findings()) == ({"next"}, True, [])
+
+
+def test_stated_headroom_suffices_and_without_the_check_less_costs_the_job(site):
+    site.roll_out()
+    site.set_allocatable(memory=f"{USED_MIB + 448}Mi", cpu="1421m", pods="7")
+    assert (site.headroom_findings(), site.roll_out(NEXT), site.has_job()) == ([], {"next"}, True)
+
+    site.set_allocatable(memory=f"{USED_MIB + 447}Mi", cpu="1420m", pods="6")
+    error, lack = site.error("--set=image.tag=third"), Mentions("(1m of CPU, 1Mi of memory, 1 of its pod limit)")
+    assert (error, site.headroom_findings(), remedy(error)) == (lack, [lack], ["--set", "webhook.updateStrategy.type=Recreate"])
+
+    site.set_allocatable(memory=f"{USED_MIB + 200}Mi")
+    assert (site.roll_out("--set=image.tag=third,preflight=false"), site.has_job()) == ({"third"}, False)
+
+
+@pytest.mark.parametrize("major", MAJORS)
+def test_remedy_needs_no_room_at_all_and_can_be_undone(site, major):
+    site.major = major
+    site.roll_out(
+        "--set=components.preemption=true,components.device-plugin=true,devicePlugin.gpus=0",
+        "--set=updateStrategy.rollingUpdate.maxSurge=1,webhook.updateStrategy.rollingUpdate.maxUnavailable=1",
+    )
+    site.set_allocatable(memory=f"{USED_MIB + 128 + 64}Mi")
+
+    error = site.error(NEXT)
+
+    assert error == Mentions("(720Mi of memory)", "new pods with shares are rejected", "preemption and autoscaling pause")
+    assert (site.roll_out(NEXT, *remedy(error)), site.has_job()) == ({"next"}, True)
+    site.roll_out("--set=draPlugin.updateStrategy=null,webhook.updateStrategy=null")
+    assert site.headroom_findings() == [Mentions("(448Mi of memory)")]
+
+
+def test_only_what_an_upgrade_starts_needs_room(site):
+    site.roll_out()
+    site.set_allocatable(memory=f"{USED_MIB}Mi")
+
+    assert "WARNING" not in site.helm("--set=components.grafana=true")
+    assert site.error("--set=components.mps=true") == Mentions("(448Mi of memory). Free that much: stop pods")
+    assert site.error("--set=webhook.replicas=3") == Mentions("(256Mi of memory). Free that much: stop pods")
+    assert site.error(f"--set={IN_PLACE},draPlugin.resources.requests.memory=0.25Gi") == Mentions("(128Mi of memory)")
+
+
+def test_webhook_needs_no_room_on_the_gpu_node_while_another_node_accepts_it(site):
+    site.roll_out()
+    site.set_allocatable(memory=f"{USED_MIB + 320}Mi")
+    site.create("/api/v1/nodes", gpu_node("without-gpus", ROOM, LINUX))
+    assert (site.helm(NEXT, DRY_RUN), site.headroom_findings()) == (Mentions("pending-upgrade"), [])
+
+    site.api.patch("/api/v1/nodes/without-gpus", {"spec": {"unschedulable": True}})
+
+    assert [site.error(NEXT), *site.headroom_findings()] == [Mentions(f"{NODE} (128Mi of memory)")] * 2
+
+
+def test_first_installation_counts_requests_as_the_scheduler_does(site):
+    main, sidecar = [container("main", cpu="100m")], container("sidecar", cpu="0.2") | {"restartPolicy": "Always"}
+    site.create(
+        "/apis/node.k8s.io/v1/runtimeclasses",
+        {"metadata": {"name": "vm"}, "handler": "vm", "overhead": {"podFixed": {"cpu": "7m"}}},
+    )
+    site.run_pod("300m", containers=main, initContainers=[sidecar])
+    site.run_pod("700m", containers=main, initContainers=[sidecar, container("init", cpu="500m", memory="1e9")])
+    site.run_pod("2000m", containers=main, resources={"requests": {"cpu": "2", "memory": "12G"}})
+    site.run_pod("107m", containers=main, runtimeClassName="vm")
+    for name, status in {"0m": {"phase": "Succeeded"}, "150m": {"containerStatuses": [container("main", cpu="150m")]}}.items():
+        site.run_pod(name, containers=main)
+        site.api.patch(f"{PODS}/{name}/status", {"status": status})
+
+    assert site.error() == (
+        "this installation cannot work:\n- our new pods would preempt other pods, because these nodes lack unrequested "
+        f"resources: {NODE} (473m of CPU, 638Mi of memory). Free that much: stop pods there, or lower their requests. See "
+        "docs/operate/requirements.md#what-it-costs"
+    )
+
+
+@pytest.mark.parametrize("priority", [{"value": 1000, "preemptionPolicy": "Never"}, {"value": 0}])
+def test_pods_that_cannot_preempt_need_no_room(site, priority):
+    site.create("/apis/scheduling.k8s.io/v1/priorityclasses", {"metadata": {"name": "patient"}, **priority})
+    site.roll_out("--set=priorityClassName=patient")
+    site.set_allocatable(memory=f"{USED_MIB}Mi")
+
+    assert (site.helm(NEXT, DRY_RUN), site.headroom_findings()) == (Mentions("pending-upgrade"), [])
