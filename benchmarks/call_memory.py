@@ -17,7 +17,6 @@ import time
 from pathlib import Path
 
 from vgpu_benchmark import targets
-from vgpu_benchmark.samples import rss_mib
 from vgpu_daemon import sockets
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.grpc.connection import PeerLimits
@@ -53,16 +52,21 @@ async def _serve(listener: socket.socket) -> None:
 async def _measure(path: Path, pids: dict[str, int], calls: int) -> None:
     async with PeerSocket(str(path), peer="the server", clock=time.monotonic) as peer:
         await _call(peer, _WARM_UP_CALLS)
-        before_mib = {end: rss_mib(pid) for end, pid in pids.items()}
+        before_mib = {end: _anonymous_mib(pid) for end, pid in pids.items()}
         await _call(peer, calls)
         for end, pid in pids.items():
-            growth_mib = rss_mib(pid) - before_mib[end]
+            growth_mib = _anonymous_mib(pid) - before_mib[end]
             print(targets.at_most(f"the {end}'s growth over {calls:,} calls, in MiB", growth_mib, target=_TARGET_MIB))
 
 
 async def _call(peer: PeerSocket, times: int) -> None:
     for _ in range(times):
         await peer.call(_ROUTE, RecordPidsRequest(pids=[1]), RecordPidsResponse, deadline_s=60)
+
+
+def _anonymous_mib(pid: int) -> float:
+    """Returns the RSS without mapped files, whose eviction on a busy machine would hide growth."""
+    return int(Path(f"/proc/{pid}/status").read_text().partition("RssAnon:")[2].split()[0]) / 1024
 
 
 if __name__ == "__main__":

@@ -1,1 +1,1 @@
-"""The vGPU containers that the runtime has reported, in memory and on disk."""
+"""What the runtime has reported, in memory and on disk: its vGPU containers, and that it runs our pod."""
