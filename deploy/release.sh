@@ -84,6 +84,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 check_folder "$folder"
 choose_library
+[[ $image != vgpu-library:* ]] || fail "$image is a local image for make one-node: set LIBRARY_IMAGE to one in a registry"
 original=$(pinned_library "$image" "$digest")
 verify_library "$original"
 library=$original

@@ -17,8 +17,13 @@ ROOT = Path(__file__).parents[2]
 RECORDED, LATEST, GIVEN = ("sha256:" + digits * 32 for digits in ("aa", "bb", "cc"))
 # Every tag is MOVED_TO or LATEST. The validation prints REPORT. No image can be saved, so a release ends at its first archive.
 DOCKER = f"""#!/bin/bash
+case $4 in
+  *RepoDigests*) echo "${{LOCAL_DIGESTS:?no such image}}"; exit ;;
+  *.Id*) echo {GIVEN}; exit ;;
+esac
 case "$1 $2" in
-  "buildx imagetools") echo '"'"${{MOVED_TO:-{LATEST}}}"'"' ;;
+  build\\ * | tag\\ *) ;;
+  "buildx imagetools") [ -z "$NOT_PUSHED" ] && echo '"'"${{MOVED_TO:-{LATEST}}}"'"' ;;
   "pull --quiet") [ -z "$OFFLINE" ] ;;
   "image inspect") [ "$3" = --format ] && if [[ $5 == *@* ]]; then echo "${{ARCHITECTURE:-amd64}}"; else echo amd64; fi ;;
   "volume create" | "volume rm") echo staged ;;
@@ -111,6 +116,32 @@ def test_committed_digest_wins_over_the_remembered_one(tmp_path: Path) -> None:
     (deploy / "library.lock").write_text(f"image={UPSTREAM_IMAGE}\ndigest={RECORDED}\ndefects=\n")
 
     assert release(deploy).stdout == f"enforcement library: {UPSTREAM_IMAGE}@{RECORDED}\n"
+
+
+def one_node(deploy: Path, **variables: str) -> subprocess.CompletedProcess[str]:
+    return run(deploy, "one_node.sh", deploy.parent / "dist", "7", ROOT / "Makefile", "1.2.3", **variables)
+
+
+@pytest.mark.parametrize(
+    ("docker", "named"),
+    [
+        ({"LOCAL_DIGESTS": "0"}, "vgpu-library:cccccccccccc"),
+        ({"LOCAL_DIGESTS": "1", "NOT_PUSHED": "1"}, "vgpu-library:cccccccccccc"),
+        ({"LOCAL_DIGESTS": "1"}, f"example.com/own:1@{LATEST}"),
+    ],
+    ids=["built", "built in the containerd store", "pulled"],
+)
+def test_one_node_takes_the_local_image_if_no_registry_has_it(tmp_path: Path, docker: dict[str, str], named: str) -> None:
+    outcome = one_node(copy_deploy(tmp_path), LIBRARY_IMAGE="example.com/own:1", **docker)
+
+    assert outcome.stdout == f"enforcement library: {named}\n"
+
+
+def test_remembered_local_library_is_never_taken_from_a_registry(tmp_path: Path) -> None:
+    one_node(deploy := copy_deploy(tmp_path), LIBRARY_IMAGE="example.com/own:1", LOCAL_DIGESTS="0")
+
+    assert "Docker does not have vgpu-library:cccccccccccc: run `docker load" in one_node(deploy).stderr
+    assert "vgpu-library:cccccccccccc is a local image for make one-node" in release(deploy, LOCAL_DIGESTS="1").stderr
 
 
 def test_inconclusive_check_does_not_count_as_a_fixed_defect(tmp_path: Path) -> None:
