@@ -248,3 +248,12 @@ def test_every_pod_is_labelled_as_part_of_the_product() -> None:
     assert [
         key for key, pod in pods.items() if pod["metadata"]["labels"].get("app.kubernetes.io/part-of") != "vgpu-manager"
     ] == []
+
+
+def test_null_removes_a_strategy_also_if_no_installed_release_has_it() -> None:
+    values = {"draPlugin": {"updateStrategy": None}, "webhook": {"updateStrategy": {"type": "Recreate", "rollingUpdate": None}}}
+
+    workloads = _workloads(template(values))
+
+    assert workloads["vgpu-manager"]["updateStrategy"]["rollingUpdate"] == {"maxSurge": "10%", "maxUnavailable": 0}
+    assert workloads["vgpu-webhook"]["strategy"] == {"type": "Recreate"}
