@@ -15,14 +15,16 @@ OVERRUN = Overrun(container="train", gpu_uuid=GPU, used_bytes=24876 * MIB, limit
 def test_offender_is_told_its_usage_its_limit_and_a_size() -> None:
     assert overruns.overrun_message(OVERRUN, request_bytes=30 * GIB) == (
         f"Container train uses 24876 MiB on GPU {GPU}, above its limit of 8192 MiB. Other pods on this GPU can run out of "
-        "memory. Request 30Gi of GPU memory, or reduce the usage. See docs/operate/overruns.md"
+        "memory. Request 30Gi of GPU memory if `kubectl vgpu why POD` finds room, or reduce the usage. "
+        "See docs/operate/overruns.md"
     )
 
 
 def test_stopped_container_is_told_what_happened() -> None:
     assert overruns.stopped_message(OVERRUN, request_bytes=None) == (
         f"Container train was killed because it used 24876 MiB on GPU {GPU}, above its limit of 8192 MiB. Other containers could "
-        "not allocate their shares. Its exit code is 137. Request all memory of a GPU, or reduce the usage. "
+        "not allocate their shares. Its exit code is 137. Request all memory of a GPU "
+        "if `kubectl vgpu why POD` finds room, or reduce the usage. "
         "See docs/operate/overruns.md"
     )
 

@@ -139,4 +139,4 @@ def _usage(overrun: Overrun) -> str:
 
 def _remedy(request_bytes: int | None) -> str:
     request = "all memory of a GPU" if request_bytes is None else f"{math.ceil(request_bytes / (1 << 30))}Gi of GPU memory"
-    return f"Request {request}, or reduce the usage. See {_PAGE}"
+    return f"Request {request} if `kubectl vgpu why POD` finds room, or reduce the usage. See {_PAGE}"
