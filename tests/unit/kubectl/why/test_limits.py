@@ -52,7 +52,7 @@ def test_budget_that_the_predecessor_holds_comes_first_with_the_strategy(tenant:
     ("old_gib", "new_gib", "remedy"),
     [
         ((30, 30), 32, Mentions("maxSurge: 0 and")),
-        ((30, 30), 34, Mentions("at most 32Gi fits for each of 2 replicas", f"{MEMORY}=32Gi")),
+        ((30, 30), 34, Mentions("at most 32Gi fits for each of 2 replicas", "was not checked", f"{MEMORY}=32Gi")),
         ((10, 50), 32, Mentions("default/old-0, default/old-1", "Recreate", "kubectl patch")),
         (
             (30, 30),

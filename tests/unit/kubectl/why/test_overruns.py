@@ -131,6 +131,17 @@ def test_event_of_an_earlier_pod_or_with_another_text_is_ignored(scene):
     assert scene.why() == OWN_FAULT
 
 
+def test_share_at_its_own_limit_gets_its_size_beside_an_overrun(scene):
+    sizes = dict.fromkeys(("memory_limit_bytes", "memory_peak_bytes"), 8 * GIB)
+    part = DeviceUsage(gpu_uuid="GPU-0003", device="vgpu-0", claim="web-main", at_memory_limit_s=60, **sizes)
+    data = encode_data([ClaimReading(pod="web", pod_uid="web", container="main", part=part)], time_s=scene.now.timestamp())
+    entry = {"driver": "manager.nvidia.com", "pool": "node-a", "device": "vgpu-0", "data": json.loads(data)}
+    scene.tenant.objects["resourceclaims"][0]["status"]["devices"] = [entry]
+    scene.event(NEIGHBOR, 90)
+
+    assert scene.why() == [Mentions("can run out of GPU memory below its limit"), Mentions("--memory 10Gi")]
+
+
 def test_overrun_on_another_gpu_of_the_pod_is_not_the_cause(scene):
     part = DeviceUsage(gpu_uuid="GPU-0004", device="vgpu-0", claim="web-main", memory_limit_bytes=8 * GIB)
     data = encode_data([ClaimReading(pod="web", pod_uid="web", container="main", part=part)], time_s=scene.now.timestamp())

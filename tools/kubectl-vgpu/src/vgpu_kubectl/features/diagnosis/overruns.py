@@ -149,7 +149,10 @@ def explain_risk(container: Container) -> Iterator[str]:
 def _explain_size(container: Container, overrun: Overrun) -> Iterator[str]:
     share, size = container.share, sizes.fitting_memory_bytes(overrun.used_bytes)
     if share is None:
-        yield f"{format_quantity(size)} fits that usage; request it, or reduce the usage: {PAGE}"
+        yield (
+            f"{format_quantity(size)} fits that usage, but the room on the GPUs was not checked; "
+            f"request it, or reduce the usage: {PAGE}"
+        )
     elif share.limit_bytes >= overrun.used_bytes:
         yield (
             f"its share of {format_quantity(share.limit_bytes)} covers that usage, so it has grown since, or the GPU is "

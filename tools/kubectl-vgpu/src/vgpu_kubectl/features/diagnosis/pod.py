@@ -20,6 +20,7 @@ from vgpu_kubectl.features.diagnosis.node import NodeFaults
 from vgpu_kubectl.features.diagnosis.obstacles import explain_limits, explain_missing_devices
 from vgpu_kubectl.features.diagnosis.old_driver import explain_old_driver
 from vgpu_kubectl.features.diagnosis.out_of_memory import containers_with_claims, explain_out_of_memory
+from vgpu_kubectl.features.diagnosis.overruns import explain_risk
 from vgpu_kubectl.features.diagnosis.registration import explain_signals
 from vgpu_kubectl.features.installation import driver
 from vgpu_kubectl.features.why import preemption
@@ -135,10 +136,18 @@ def _with_node(pod: Document, claims: Sequence[Document], measured: Sequence[Mea
     stale = []
     with suppress(ApiFailed):  # the user may be unable to list Events
         stale = explain_stale_allocation(pod, _events_of(pod["metadata"]["name"], api)) if claims else []
-    reasons = list(dict.fromkeys([*stale, *explain_health(pod), *causes, *_on_node(pod, claims, troubles, api)]))
-    suspicions = [] if causes else [reason for measurement in measured for reason in measurement.explain()]
-    has_fault = bool(troubles) or len(reasons) > 1  # otherwise the only reason is that it runs
-    return [*reasons, *suspicions] if has_fault else [*suspicions, *reasons]
+    state = _on_node(pod, claims, troubles, api)
+    has_own_cause = bool(causes) and not set(causes) <= set(_risks_from_neighbors(pod, api))
+    suspicions = [] if has_own_cause else [reason for measurement in measured for reason in measurement.explain()]
+    has_fault = bool(troubles) or len(state) > 1  # otherwise its state is only that it runs
+    rest = [*state, *suspicions] if has_fault else [*suspicions, *state]
+    return list(dict.fromkeys([*stale, *explain_health(pod), *causes, *rest]))
+
+
+def _risks_from_neighbors(pod: Document, api: Api) -> Iterator[str]:
+    """Yields what a desktop or another's overrun may do to the pod. That does not explain a share at its own limit."""
+    for container in containers_with_claims(api, pod):
+        yield from (*explain_risk(container), *explain_foreign_state(container))
 
 
 def _on_node(pod: Document, claims: Sequence[Document], troubles: Sequence[str], api: Api) -> list[str]:

@@ -59,13 +59,15 @@ class TooLarge:
     largest: Amount | None
     cause: str
     replicas: int = 1
+    is_room_known: bool = True
 
     def __str__(self) -> str:
         each = f" for each of {self.replicas} replicas" if self.replicas > 1 else ""
         if self.largest is None:
             return f"no share fits{each}: {self.cause}"
         cores = f" with {self.largest.cores_percent} % compute" if self.largest.cores_percent < self.size.cores_percent else ""
-        return f"at most {format_quantity(self.largest.memory_bytes)}{cores} fits{each}: {self.cause}"
+        doubt = "" if self.is_room_known else f" ({_ROOM} was not checked)"
+        return f"at most {format_quantity(self.largest.memory_bytes)}{cores} fits{each}{doubt}: {self.cause}"
 
 
 Fit = Fits | Unknown | TooLarge
@@ -84,7 +86,9 @@ def validate_size(proposal: Proposal, cluster: ClusterState, *, least: Amount | 
     largest = _largest(proposal, cluster)
     if least and largest and largest.or_more(least) == largest != proposal.held:
         return validate_size(replace(proposal, size=largest), cluster)
-    return TooLarge(size=proposal.size, largest=largest, cause="; ".join(causes), replicas=proposal.needed)
+    return TooLarge(
+        size=proposal.size, largest=largest, cause="; ".join(causes), replicas=proposal.needed, is_room_known=_sees_room(cluster)
+    )
 
 
 def with_verdict(change: LastingChange, fit: Fit) -> LastingChange:
@@ -159,7 +163,7 @@ def _unchecked(proposal: Proposal, cluster: ClusterState) -> Iterator[str]:
     """Names what may keep a new pod from running. A share that does not grow takes the place of its predecessor."""
     if not proposal.is_growth:
         return
-    if cluster.snapshot.hidden & _OF_ROOM:
+    if not _sees_room(cluster):
         yield f"{_ROOM} (you lack permission)"
     else:
         try:
@@ -178,7 +182,7 @@ def _plan_rollout(proposal: Proposal, cluster: ClusterState) -> LastingChange | 
     paces = [(allowance.pace(proposal), f"{allowance.name} does") for allowance in find_allowances(proposal, cluster)]
     is_certain = False
     with suppress(Undecided):
-        if not cluster.snapshot.hidden & _OF_ROOM:
+        if _sees_room(cluster):
             paces.append((Room(proposal, cluster).pace(), "the nodes do"))
             is_certain = not unmodeled_rules(proposal.pod, cluster.snapshot)
     pace, subject = max(paces, key=lambda entry: entry[0], default=(Pace.NONE, ""))
@@ -187,3 +191,7 @@ def _plan_rollout(proposal: Proposal, cluster: ClusterState) -> LastingChange | 
     change = plan_strategy(controller, is_one_pod_enough=pace is Pace.ONE or proposal.count == 1)
     reason = f"the rollout of {controller} needs room for an old and a new pod, and {subject} not have it"
     return change and replace(change, edit=f"{reason}, so {change.edit}")
+
+
+def _sees_room(cluster: ClusterState) -> bool:
+    return cluster.snapshot.hidden.isdisjoint(_OF_ROOM)
