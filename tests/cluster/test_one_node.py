@@ -37,6 +37,7 @@ SELF_TEST, START_EXAMPLES, ADD_SHARES, SHOW_SHARES, CHOOSE_CARD = STEPS[13:18]
 UPGRADE, TEST_UPGRADE, ROLL_BACK, DELETE_EXAMPLES, REMOVE_SHARES, UNINSTALL, DELETE_IMAGES = STEPS[18:]
 
 FIRST, NEXT = builds.TAGS
+OUR_PODS = "/api/v1/namespaces/vgpu-manager/pods"
 UNPINNED = "localhost/unpinned:1"
 SHARES_MIB = {"llm": 4096, "photos": 1536, "media": 1024}
 TOO_MUCH_MIB = dict.fromkeys(SHARES_MIB, 8192)
@@ -132,13 +133,14 @@ def _install_beside_docker(node: OneNode) -> None:
     """The reader has skipped the block for Docker's containerd, and follows `doctor` when the installation does not finish."""
     second = node.start_second_containerd()
     with node.interrupted(INSTALL):
+        node.cluster.api.wait_for(OUR_PODS, lambda pods: "nri-plugin" in str(pods), timeout_s=180)
         wait_for_doctor(node.cluster, "another container runtime has taken the NRI socket", is_good=False)
 
     second.nri = False
     second.restart()
     node.cluster.containerd.restart()
 
-    assert "REVISION: 2" in node.paste(INSTALL)
+    assert "has been upgraded" in node.paste(INSTALL)
 
 
 def _start_time_sliced_workloads(node: OneNode) -> None:
@@ -307,7 +309,7 @@ def _stored_mib(node: OneNode) -> int:
 
 def _image_tags(node: OneNode) -> set[str]:
     """The tags of our pods that are not terminating, without the completed one of `helm test`."""
-    pods = node.cluster.api.get("/api/v1/namespaces/vgpu-manager/pods?fieldSelector=status.phase=Running")["items"]
+    pods = node.cluster.api.get(f"{OUR_PODS}?fieldSelector=status.phase=Running")["items"]
     staying = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
     return {container["image"].partition(":")[2] for pod in staying for container in pod["spec"]["containers"]}
 
