@@ -120,7 +120,12 @@ def test_pool_for_shares_warns_until_another_node_serves_plain_pods(site):
 @pytest.mark.parametrize(
     ("allocatable", "values", "on_one_node", "on_several"),
     [
-        ("4", "nodeSelector.pool=new", "stop that plugin and label the node", "add a node pool with these labels"),
+        (
+            "4",
+            "nodeSelector.pool=new",
+            "label the node, and stop that plugin once the driver is Ready",
+            "add a node pool with these labels",
+        ),
         ("4", "preflight=true", "stop that plugin and its GPU pods", "drain each node before"),
         ("0", "preflight=true", "has stopped", "has stopped"),
     ],

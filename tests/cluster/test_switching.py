@@ -56,7 +56,7 @@ def test_the_preflight_warns_of_the_plugin_and_of_older_pods(cluster_with: Calla
         stopped = type_commands(cluster, dry_run).partition("NOTES:")[2]
 
     assert [notes.count("WARNING") for notes in (unlabelled, labelled, stopped)] == [2, 3, 3]
-    assert f"{node} runs a device plugin: stop that plugin and label the node" in unlabelled
+    assert f"{node} runs a device plugin: label the node, and stop that plugin once the driver is Ready" in unlabelled
     assert f"a device plugin advertises the GPUs of {node}, so the driver cannot use them: stop that plugin" in labelled
     assert f"only {node} can run the webhook" in labelled
     assert "older than the webhook, so they stay Pending: default/first. Recreate each" in labelled

@@ -127,7 +127,7 @@ no node remains. k3s creates the class even if it has not found NVIDIA's runtime
   {{- $served := list }}
   {{- range index . 1 }}{{ if include "vgpu.preflight.pluginResource" . }}{{ $served = append $served .metadata.name }}{{ end }}{{ end }}
   {{- if $served }}
-    {{- $remedy := (last .).isOneNode | ternary "stop that plugin and label the node, as in docs/operate/one-node.md" "add a node pool with these labels, or switch a node in: docs/migrate/node-by-node.md" }}
+    {{- $remedy := (last .).isOneNode | ternary "label the node, and stop that plugin once the driver is Ready, as in docs/operate/one-node.md" "add a node pool with these labels, or switch a node in: docs/migrate/node-by-node.md" }}
     {{- $text := printf "no node has the labels%s yet, and %s runs a device plugin: %s" (include "vgpu.preflight.missingLabels" (list $pod (dict "metadata" dict))) (first $served) $remedy }}
     {{- include "vgpu.preflight.add" (list (last .) "warnings" $text) }}
   {{- else if $gpuNode }}
