@@ -88,7 +88,7 @@ def _find_volumes(api: Api, read: Callable[[str], _ByNamespace | None], pod: Doc
     """Returns the pod's PersistentVolumes. None if one is hidden, is not bound yet, or serves only one pod at a time."""
     if "nodes" in api.hidden:
         return None
-    bound = []
+    bound: list[Document] = []
     for name in volumes.claim_names(pod):
         claim = fields.mapping(read("persistentvolumeclaims") or {}, pod["metadata"]["namespace"], name, "spec")
         volume = fields.mapping(read("persistentvolumes") or {}, "", claim.get("volumeName", ""))
