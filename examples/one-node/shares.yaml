@@ -18,7 +18,7 @@ spec:
         - name: main
           image: docker.io/library/python:3.11-slim
           command: [sleep, infinity]
-          resources: {limits: {manager.nvidia.com/memory: 4Gi}}
+          resources: {limits: {manager.nvidia.com/memory: 3Gi}}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -38,7 +38,7 @@ spec:
         - name: main
           image: docker.io/library/python:3.11-slim
           command: [sleep, infinity]
-          resources: {limits: {manager.nvidia.com/memory: 1536Mi}}
+          resources: {limits: {manager.nvidia.com/memory: 2Gi}}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -58,4 +58,4 @@ spec:
         - name: main
           image: docker.io/library/python:3.11-slim
           command: [sleep, infinity]
-          resources: {limits: {manager.nvidia.com/memory: 1Gi}}
+          resources: {limits: {manager.nvidia.com/memory: 1536Mi}}

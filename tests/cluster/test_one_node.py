@@ -39,7 +39,7 @@ UPGRADE, TEST_UPGRADE, ROLL_BACK, DELETE_EXAMPLES, REMOVE_SHARES, UNINSTALL, DEL
 FIRST, NEXT = builds.TAGS
 OUR_PODS = "/api/v1/namespaces/vgpu-manager/pods"
 UNPINNED = "localhost/unpinned:1"
-SHARES_MIB = {"llm": 4096, "photos": 1536, "media": 1024}
+SHARES_MIB = {"llm": 3072, "photos": 2048, "media": 1536}
 TOO_MUCH_MIB = dict.fromkeys(SHARES_MIB, 8192)
 
 

@@ -14,8 +14,6 @@ from vgpu_testkit.kubectl.documents import Object
 
 NODE = "ip-192-168-143-217.ap-southeast-2.compute.internal"
 IMAGE = "docker.io/library/python:3.11-slim"
-DESKTOPS_MIB = (214, 600, 2026)
-"""Idle GNOME, idle KDE, and a desktop in use."""
 
 
 def geforce(index: int, model: str, *, total_mib: int, reserved_mib: int, capability: tuple[int, int] = (7, 5)) -> Gpu:
