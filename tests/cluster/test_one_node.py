@@ -6,6 +6,7 @@ The controls have no GPU: `dns` runs from the start, and `database` leaves 200Mi
 from __future__ import annotations
 
 import re
+import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -82,7 +83,8 @@ def test_node_without_a_plugin_runs_shares_through_a_power_cut_and_an_upgrade(no
         _paste_twice(node, DELETE_EXAMPLES)
         _check_removal(node)
         assert node.images() == images
-        assert _stored_mib(node) == pytest.approx(stored_mib, abs=2)
+        # Exited containers hold their layers until kubelet removes them, which it does once a minute.
+        wait_until(lambda: _stored_mib(node) <= stored_mib + 2, "the images' disk space is free", timeout_s=180)
 
 
 @pytest.mark.timeout(3600)
@@ -304,7 +306,10 @@ def _undisturbed(node: OneNode, *names: str) -> Iterator[None]:
 def _stored_mib(node: OneNode) -> int:
     """The size of containerd's blobs and unpacked layers on the node's disk."""
     root = node.cluster.containerd.root / "root"
-    return int(node.shell(f"du --summarize --total -m {root}/*.content/blobs {root}/*.overlayfs/snapshots").split()[-2])
+    folders = (*root.glob("*.content/blobs"), *root.glob("*.overlayfs/snapshots"))
+    # du fails if containerd deletes a file meanwhile, but still prints the total.
+    done = subprocess.run(["du", "--summarize", "--total", "-m", *folders], capture_output=True, text=True, check=False)
+    return int(done.stdout.split()[-2])
 
 
 def _image_tags(node: OneNode) -> set[str]:
