@@ -42,9 +42,11 @@ _FOREIGN_MESSAGES = {
     "failed startup probe",
     "failed to synchronize plugin with split messages",
     "FailedPrepareDynamicResources",
+    "ImagePullBackOff",
     "Insufficient manager.nvidia.com/memory",
     "Insufficient nvidia.com/gpu",
     "Insufficient Permissions",
+    'no runtime for "nvidia" is configured',
     "UnexpectedAdmissionError",
     "Unknown Error",
     "unresolvable CDI devices",
@@ -183,7 +185,8 @@ def test_troubleshooting_and_runbooks_quote_messages_as_the_code_has_them() -> N
     parts = [node.values if isinstance(node, ast.JoinedStr) else [node] for node in strings]
     messages = ["".join(str(part.value) if isinstance(part, ast.Constant) else "…" for part in pieces) for pieces in parts]
     names = [name for file in KUSTOMIZE.glob("**/*.yaml") for name in re.findall(r"name: (\S+)", file.read_text())]
-    known = "\n".join([*messages, *names])
+    preflight = [file.read_text() for file in ROOT.glob("deploy/helm/vgpu/templates/_preflight*.tpl")]
+    known = "\n".join([*messages, *names, *preflight])
     quoted = _keys("docs/operate/troubleshooting.md") | set(re.findall(r'log for "(.*?)"', DOCUMENTS["docs/operate/alerts.md"]))
 
     assert quoted > _FOREIGN_MESSAGES

@@ -37,6 +37,11 @@ class Placement:
     `needed` are the holders on which the pod depends: users of its own claims, and a companion's target.
     """
 
+    nodes: list[Node]
+    closed: dict[Node, str]
+    excluded: dict[Node, str]
+    eligible: list[Node]
+
     def __init__(self, pod: Document, claims: Sequence[Document], snapshot: Snapshot) -> None:
         self.document, self.pod, self.snapshot = pod, read_pod(pod), snapshot
         classes = snapshot.classes
