@@ -130,7 +130,8 @@ static void add_range(struct gpu *gpu, off_t start, off_t end, void add(struct g
         return;
     add(gpu, &found);
     add_range(gpu, start, found.l_start, add);
-    add_range(gpu, found.l_start + found.l_len, end, add);
+    /* Continues after the room of this entry. If it has grown meanwhile, a search from its old end would count it again. */
+    add_range(gpu, found.l_start + (1 << PROCESS_SHIFT), end, add);
 }
 
 void ledger_add_to(struct gpu *gpu)
