@@ -119,7 +119,7 @@ def test_full_gpu_fails_without_the_flag(site):
     result = site.selftest()
 
     assert not result.is_good
-    assert result.shown[0] == Mentions("FAIL  pod", "did not start", "2.0 GiB")
+    assert result.shown[0] == Mentions("FAIL  pod", "did not start", "needs 2Gi")
     assert result.shown[-1] == Mentions("stop a GPU pod")
 
 
