@@ -81,12 +81,13 @@ async def test_altered_limits_are_counted_and_left_alone(node: VgpuNode) -> None
     assert (synchronized["drifted"], synchronized["unbound"]) == ([altered], [])
 
 
-async def test_containers_are_unchecked_while_nvml_is_late_and_compared_when_it_responds(node: VgpuNode) -> None:
+async def test_containers_are_unchecked_while_nvml_is_late_and_compared_when_it_responds(node: VgpuNode, monkeypatch) -> None:
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
     container = await node.cri.run_container(await node.run_pod(), node.spec(claim))
+    await node.restart(node.stack.nri)  # resets its counters
     dra = node.stack.dra
     dra.kill()
-    dra.timers.clear()  # the shipped deadlines
+    monkeypatch.setattr(dra, "timers", {})  # the shipped deadlines
     node.stack.node.hang("*")
 
     async def last_comparison_has_unchecked(*containers: str) -> bool:
@@ -99,18 +100,22 @@ async def test_containers_are_unchecked_while_nvml_is_late_and_compared_when_it_
     await until(last_comparison_has_unchecked, "the container is compared")
 
     assert await _faults(node) == {"unbound": 0, "drifted": 0}
+    monkeypatch.undo()
+    await node.restart(dra)  # the module's other tests share it
 
 
-async def test_container_whose_binding_is_lost_is_counted(node: VgpuNode) -> None:
+@pytest.mark.parametrize(("lost", "unbound", "quarantined"), [("binding.json", 0, 1), (".", 1, 0)], ids=["binding", "partition"])
+async def test_container_whose_state_is_lost_is_counted(node: VgpuNode, lost: str, unbound: int, quarantined: int) -> None:
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
     pod = await node.run_pod()
     container = await node.cri.run_container(pod, node.spec(claim))
     node.stack.dra.kill()
-    (node.partition(claim, pod) / "binding.json").unlink()
+    (node.partition(claim, pod) / lost).rename(node.stack.node.root / f"lost-{claim.uid}")
 
     await node.restart(node.stack.dra, node.stack.nri)
 
-    assert await _faults(node) == {"unbound": 1, "drifted": 0}
+    assert await _faults(node) == {"unbound": unbound, "drifted": 0}
+    assert (await node.stack.dra.metrics())["vgpu_dra_quarantined_claims"] == quarantined
     assert (await node.cri.status(container)).state is ContainerState.RUNNING
 
 
