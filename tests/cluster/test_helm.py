@@ -240,7 +240,8 @@ def test_a_tenant_sees_the_budgets_figures_beside_a_whole_gpu(cluster: Cluster, 
 
     shows("top", "79.6", "90.0")
     reasons = shows("why deployment/share", "GPU budget", "it requests 20Gi", "of 90Gi", "manager.nvidia.com/memory=10Gi")
-    assert (reasons.count("* ") <= 3, "permission" in reasons) == (True, False)
+    assert (reasons.count("* ") <= 3, reasons.count("permission")) == (True, 1)
+    assert "not checked against the room on the GPUs (you lack permission)" in reasons.partition("kubectl set resources")[0]
     shows("why deployment/typo", "did you mean manager.nvidia.com/memory?")
     wait_for_doctor(cluster, "nothing serves nvidia.com/memory", "tenant/typo-", is_good=False)
 

@@ -104,7 +104,7 @@ def test_denial_and_kubectl_vgpu_top_name_the_holders_of_the_budget(team: Cluste
 
     facts = "namespace team-a is limited to 100Gi of GPU memory; its claims have 80Gi (train 60Gi, notebook 20Gi)"
     assert decode_causes({"details": denial.value.details}) == (OverBudget(capacity="memory", left=20 << 30, facts=facts),)
-    assert "team-a ▒▒▒▒▒· 80Gi 100Gi ▒····· 20 % 400 %" in kubectl_vgpu(team, "top")
+    assert "team-a ▒▒▒▒▒· 80.0 GiB 100.0 GiB ▒····· 20 % 400 %" in kubectl_vgpu(team, "top")
     team.api.create(_CLAIMS, _claim("more", "20Gi"))
 
 
@@ -209,13 +209,13 @@ def test_gated_pods_leave_the_budget_to_others_and_it_holds_when_all_gates_open(
     gpus.api.create(_CLAIMS, _claim("direct", "40Gi"))
     _create_pod_with(gpus, "direct", [{"name": "gpu", "resourceClaimName": "direct"}], gates=())
     _wait_settled(gpus, scheduled=1, rejected=0)
-    assert "40Gi 100Gi" in kubectl_vgpu(gpus, "top")
+    assert "40.0 GiB 100.0 GiB" in kubectl_vgpu(gpus, "top")
 
     with ThreadPoolExecutor(len(queued)) as threads:
         list(threads.map(lambda name: _open_gate(gpus, name), queued))
     _, waiting = _wait_settled(gpus, scheduled=3, rejected=6)
     assert _allocated_claims(gpus) == 3
-    assert "100Gi 100Gi" in kubectl_vgpu(gpus, "top")
+    assert "100.0 GiB 100.0 GiB" in kubectl_vgpu(gpus, "top")
     assert "it waits for the GPU budget" in kubectl_vgpu(gpus, "why", waiting[0], f"--namespace={_TEAM}")
 
     gpus.api.delete(f"{_PODS}/direct")
@@ -260,7 +260,7 @@ def test_pod_starts_beside_its_old_claim_from_a_backup(gpus: Cluster) -> None:
     _wait_settled(gpus, scheduled=1, rejected=0)
     gpus.api.create(_CLAIMS, old[1])
 
-    assert "40Gi 50Gi" in kubectl_vgpu(gpus, "top")
+    assert "40.0 GiB 50.0 GiB" in kubectl_vgpu(gpus, "top")
 
 
 def test_budget_holds_behind_a_queue_that_is_too_long_to_list(team: Cluster) -> None:
