@@ -36,6 +36,9 @@ RETIRE_SOCKETS = "vgpu_dra.kubelet.sockets:RETIRE_S"
 STANDBY_YIELD = "vgpu_dra.wiring.standby:_YIELD_S"
 OVERRUN_POLL = "vgpu_dra.overruns.watch:POLL_S"
 FOREIGN_STATE_POLL = "vgpu_dra.overruns.foreign_watch:POLL_S"
+IDLE_GPU_POLL = "vgpu_gpus.idle:IDLE_POLL_S"
+DEFAULT_GPU_POLL = "vgpu_daemon.options:GPU_POLL.default"
+DEFAULT_USAGE_POLL = "vgpu_daemon.options:USAGE_POLL.default"
 
 _DEADLINES = (
     FIRST_INVENTORY,
@@ -101,7 +104,7 @@ def apply(timers: Mapping[str, float]) -> None:
         module, _, path = name.partition(":")
         *parents, key = path.split(".")
         owner = reduce(_member, parents, importlib.import_module(module))
-        assert isinstance(_member(owner, key), float | int), f"{name} is not a number"
+        float(_member(owner, key))  # raises unless it is a number, or an option's numeric default
         if isfunction(owner):
             owner.__kwdefaults__ = {**owner.__kwdefaults__, key: seconds}
         else:
