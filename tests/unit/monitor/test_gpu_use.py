@@ -9,7 +9,7 @@ from vgpu_gpus.health.values import DeviceHealth, NodeHealth
 from vgpu_gpus.use import GpuSample, MigSample, ProcessUsage
 from vgpu_kube.kubelet.device_lists import ContainerDevices
 from vgpu_monitor.policy.facts import ClaimFacts, Facts, GpuFacts
-from vgpu_monitor.policy.gpu_use import gpu_usage, with_lost
+from vgpu_monitor.policy.gpu_use import gpu_usage, idle_gpus, with_lost
 from vgpu_state.ids import RuntimeId
 from vgpu_state.usage import PhysicalGpuUsage
 from vgpu_testkit.dra.values import BOOT_ID, GIB, MIG, RECORD, SLICE, WHOLE, gpu_uuid
@@ -124,3 +124,15 @@ def test_advertised_devices_are_unknown_if_an_id_names_no_known_device() -> None
     assert counts({gpu_uuid(1): 4}) == [0, 4]
     assert counts({}) == [0, 0]
     assert counts({gpu_uuid(1): 4, "nvidia0": 1}) == counts(None) == [None, None]
+
+
+def test_gpu_is_idle_only_if_no_pod_is_known_to_hold_or_use_it():
+    in_pod = replace(gpu(3), processes=(ProcessUsage(pid=8, memory_bytes=GIB, compute_percent=0),))
+    with_mig = replace(gpu(4), migs=(MigSample(uuid=MIG.uuid, memory_bytes=10 * GIB, cores_percent=14, processes=()),))
+    replica = {"nvidia.com/gpu": frozenset({f"{gpu_uuid(2)}::1"})}
+    listed = ContainerDevices(namespace="a", pod="b", container="c", claimed=frozenset(), plugin_devices=replica)
+    gpus = GpuFacts(gpus=(gpu(0), gpu(1), gpu(2), in_pod, with_mig), container_by_pid={8: RuntimeId("a" * 64)})
+    known = replace(facts(claims=(ClaimFacts(record=RECORD, bindings=()),), listed=(listed,)), gpus=gpus)
+
+    assert idle_gpus(known) == {gpu_uuid(0)}
+    assert idle_gpus(replace(known, claims=None)) == idle_gpus(replace(known, listed=None)) == set()

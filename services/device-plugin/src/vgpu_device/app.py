@@ -37,6 +37,7 @@ from vgpu_device.standby import Standby
 from vgpu_gpus.health.file import HealthFile
 from vgpu_gpus.health.monitor import HealthMonitor
 from vgpu_gpus.health.taints import blocked_devices
+from vgpu_gpus.idle import IdleSchedule
 from vgpu_gpus.mps.control_program import ControlProgram
 from vgpu_gpus.nvml.events import EventListener
 from vgpu_gpus.nvml.library import NvmlLibrary
@@ -44,6 +45,7 @@ from vgpu_gpus.nvml.reader import NvmlReader
 from vgpu_gpus.owners import Owner
 from vgpu_gpus.watch import InventoryCache
 from vgpu_state.errors import NotReady
+from vgpu_state.ids import GpuUuid
 
 _log = structlog.get_logger()
 
@@ -67,7 +69,10 @@ class App:
             clock=boottime.boottime_s,
         )
         reader = NvmlReader(self._nvml, proc_root=settings.proc_root, has_nvlink_groups=False, owners=settings.owners)
-        self._gpus = InventoryCache(reader.look, on_change=self._gpus_changed, watcher=self._health)
+        schedule = IdleSchedule(self._idle_gpus if settings.skips_idle_gpus else None)
+        self._gpus = InventoryCache(
+            lambda: reader.look(schedule.skipped), on_change=self._gpus_changed, watcher=self._health, schedule=schedule
+        )
         self._file = self._settings_source(on_change=lambda: self._offers.renew_soon())
         self._claimed = ClaimedGpus(settings.agent, settings.cdi_dir, lambda: self._gpus.inventory().gpus)
         view = NodeView(
@@ -155,6 +160,10 @@ class App:
 
     def _answers(self, resource: str) -> ResourceAllocator:
         return ResourceAllocator(self._offers.current, resource, claimed=self._claimed.look)
+
+    def _idle_gpus(self) -> set[GpuUuid]:
+        """Returns the healthy GPUs whose memory is unused. kubelet does not tell a device plugin when a pod releases a GPU."""
+        return (self._gpus.skippable_gpus() & self._gpus.empty_gpus) - self._health.suspect_gpus()
 
     def _gpus_changed(self) -> None:
         self._health.gpus_changed()

@@ -65,6 +65,7 @@ class Config:
     http_listen: str
     toolkit: ToolkitSettings = DEFAULT_TOOLKIT
     named: NamedConfigurations | None = None  # replaces `config_file`
+    skips_idle_gpus: bool = False
 
     @property
     def own_dir(self) -> Path:
@@ -111,6 +112,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
             node=ids.parse_node_name(values["node-name"] or socket.gethostname().lower()),
             owners=parse_owners(gpus=values["gpus"], device_plugin_gpus=values["device-plugin-gpus"]),
             gpu_poll_s=options.seconds(values, options.GPU_POLL),
+            skips_idle_gpus=not options.is_set(options.GPU_POLL, own, environ),
             xid_rules=xids.parse_rules(environ, ignored=values["additional-xids-to-ignore"]),
             labels=_labels(values),
             http_listen=values["http-listen"],

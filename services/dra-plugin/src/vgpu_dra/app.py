@@ -54,6 +54,7 @@ from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_gpus.nvml.use import ProcessQuery
 from vgpu_gpus.readings import GpuSnapshot
 from vgpu_state.errors import NotReady, StorageFailed
+from vgpu_state.ids import GpuUuid
 from vgpu_state.reader import ClaimsReader
 
 DRAIN_S = 10.0
@@ -71,7 +72,9 @@ class App:
         self._workers = Workers()
         self._nvml = NvmlLibrary(settings.paths.driver_root)
         self._health = health_check(settings, self._metrics)
-        self._gpus = gpu_watch(settings, self._nvml, self._health, mark=self._mark, on_change=self._gpus_changed)
+        self._gpus = gpu_watch(
+            settings, self._nvml, self._health, mark=self._mark, on_change=self._gpus_changed, find_idle=self._idle_gpus
+        )
         self._state = state = node_state.configured(
             settings, boot_id=self._boot_id, inventory=self._gpus.inventory, gpu_processes=ProcessQuery(self._nvml).processes
         )
@@ -103,10 +106,10 @@ class App:
             on_fault=partial(self._recorder.node, Reason.DISK_UNWRITABLE),
         )
         self._overruns = overrun_watch(settings, state, self._nvml, self._calls)
-        self._foreign_state = foreign_state_watch(state, self._nvml, self._calls, plane)
+        self._foreign_state = foreign_state_watch(state, self._nvml, self._calls, plane, skips_idle_gpus=settings.skips_idle_gpus)
 
         # For kubelet.
-        lookup = ClaimLookup(source, self._peers.mode, ClaimConsumers(pods, self._workers), self._control_plane)
+        lookup = ClaimLookup(source, self._peers.mode, ClaimConsumers(pods, self._workers), self._control_plane, self._gpus)
         dra = ClaimCallHandler(state.claims, lookup, self._calls, after_removal=state.housekeeping.empty_trash_soon)
         reports = HealthReports(self._health, self._gpus.inventory, pool=settings.node_name)
         self._left_open = InheritableSockets(settings.deposit)
@@ -277,6 +280,13 @@ class App:
         rules = self._state.node.rules
         is_used = rules.has_shares and not rules.is_memory_only and self._pool.needs_limits()
         return library_set.accepted_digest(self._settings.agent) if is_used else None
+
+    def _idle_gpus(self) -> set[GpuUuid]:
+        ledger = self._state.ledger
+        if self._phase != "serving" or ledger.quarantined:  # the claims' GPUs are unknown
+            return set()
+        held = {result.gpu_uuid for record in list(ledger.records.values()) for result in record.results}
+        return self._gpus.skippable_gpus() - held - self._health.suspect_gpus()
 
     def _mark(self, look: GpuSnapshot) -> GpuSnapshot:
         return self._state.node.driver_support.mark(look)

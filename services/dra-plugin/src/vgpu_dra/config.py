@@ -114,6 +114,7 @@ class Config:
     gpu_setup_dir: Path | None = None  # None on a node without gpu-setup
     mps_dir: Path | None = None  # None on a node without components/mps
     stops_overruns: bool = False
+    skips_idle_gpus: bool = False
 
     @property
     def pod_resources_socket(self) -> Path:
@@ -218,6 +219,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         http_listen=given["http-listen"],
         node_name=node_name,
         gpu_poll_s=options.seconds(given, options.GPU_POLL),
+        skips_idle_gpus=not options.is_set(options.GPU_POLL, argv, environ),
         xid_rules=xid_rules,
         gates=gates,
         requires_nri=offer.needs_nri,

@@ -28,6 +28,7 @@ from vgpu_gpu_setup.journal import SetupJournal
 from vgpu_gpu_setup.operations import Operations, Roots
 from vgpu_gpu_setup.publisher import StatusPublisher
 from vgpu_gpu_setup.service import SetupService
+from vgpu_gpus.idle import IdleSchedule
 from vgpu_gpus.nvml import pci
 from vgpu_gpus.setup import SOCKET
 from vgpu_gpus.setup.file import StatusFile
@@ -51,6 +52,7 @@ class SetupConfig:
     barrier: Path
     roots: Roots
     poll_s: float
+    skips_idle_gpus: bool = False
 
 
 def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> SetupConfig:
@@ -67,6 +69,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> SetupConfig
         barrier=path(options.RUN_DIR) / "partitions",
         roots=Roots(driver=path(options.DRIVER_ROOT), proc=path(options.PROC_ROOT)),
         poll_s=options.seconds(values, options.USAGE_POLL),
+        skips_idle_gpus=not options.is_set(options.USAGE_POLL, argv, environ),
     )
 
 
@@ -127,8 +130,9 @@ class SetupApp:
         await server.stop(_DRAIN_S)
 
     async def _poll(self) -> None:
+        schedule = IdleSchedule(self._operations.idle_gpus if self._settings.skips_idle_gpus else None)
         while True:
-            polling = asyncio.wrap_future(self._poller.submit(self._operations.poll))
+            polling = asyncio.wrap_future(self._poller.submit(lambda: self._operations.poll(schedule.begin_poll())))
             await asyncio.wait((polling,), timeout=_POLL_TIMEOUT_S)
             if not polling.done():
                 self._note_poll(f"NVML has not responded for more than {_POLL_TIMEOUT_S:g} s")
@@ -138,7 +142,7 @@ class SetupApp:
                 self._note_poll(str(exc))
             else:
                 self._note_poll(self._publisher.fault)
-            await asyncio.sleep(self._settings.poll_s)
+            await asyncio.sleep(schedule.pause_s(self._settings.poll_s))
 
     def _note_poll(self, fault: str) -> None:
         self._has_polled.set()

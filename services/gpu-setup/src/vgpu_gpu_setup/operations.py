@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -55,6 +55,7 @@ class Operations:
         self._listener = Listener(library, events)
         self._time_slices = TimeSlices(journal, roots.driver)
         self._locks: dict[GpuUuid, threading.Lock] = defaultdict(threading.Lock)
+        self._is_mig: dict[GpuUuid, bool] = {}
 
     def ensure_instance(self, claim: ClaimUid, gpu: GpuUuid, *, profile_id: int, start: int) -> MigDevice:
         with self._locked(gpu), self._sessions.opened():
@@ -95,8 +96,16 @@ class Operations:
     def claims(self) -> frozenset[ClaimUid]:
         return frozenset(entry.claim for entry in self._journal.entries())
 
-    def poll(self) -> None:
-        """Finishes what earlier operations left, and publishes every GPU.
+    def idle_gpus(self) -> set[GpuUuid]:
+        """Returns the GPUs that are not in MIG mode, and have no claim's settings. Empty after a failed poll."""
+        if self._publisher.fault:
+            return set()
+        return {gpu for gpu, is_mig in self._is_mig.copy().items() if not is_mig} - {
+            entry.gpu for entry in self._journal.entries()
+        }
+
+    def poll(self, skipped: Collection[str] = ()) -> None:
+        """Finishes what earlier operations left, and publishes every GPU. Those in `skipped` keep their last state.
 
         Raises:
             StorageFailed: the journal or the status file cannot be written.
@@ -105,9 +114,9 @@ class Operations:
         reached: list[GpuUuid] = []
         try:
             with self._sessions.opened():
-                reached, failures = self._sessions.gpus()
+                reached, failures = self._sessions.gpus(skipped)
                 self._listener.follow(frozenset(reached))
-                failures += self._poll_each(reached)
+                failures += self._poll_each([gpu for gpu in reached if gpu not in skipped])
         except NotReady as exc:
             failures = [str(exc)]
         finally:
@@ -164,6 +173,7 @@ class Operations:
         self._publisher.flush()
 
     def _note(self, gpu: GpuUuid, status: GpuStatus | None) -> None:
+        self._is_mig[gpu] = status is not None
         self._publisher.note(gpu, status)
         self._events.note_mode(gpu, is_mig=status is not None)
 

@@ -16,6 +16,7 @@ from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_daemon.kernel.boottime import boottime_s
 from vgpu_daemon.kernel.procfs import Procfs
 from vgpu_gpus.health.values import NodeHealth
+from vgpu_gpus.idle import IdleSchedule
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_gpus.nvml.use import UsageReader
 from vgpu_gpus.setup.file import StatusFile
@@ -28,7 +29,7 @@ from vgpu_monitor.metrics import make_registry
 from vgpu_monitor.policy.container_use import container_usage
 from vgpu_monitor.policy.driver_limits import DriverMemory
 from vgpu_monitor.policy.facts import ClaimFacts, Facts, GpuFacts, NamedContainer, VirtualMemory
-from vgpu_monitor.policy.gpu_use import gpu_usage, with_lost
+from vgpu_monitor.policy.gpu_use import gpu_usage, idle_gpus, with_lost
 from vgpu_monitor.policy.history import Records, list_exited, record_samples, with_histories
 from vgpu_monitor.policy.limit_clock import LimitClock
 from vgpu_monitor.policy.trend import Trends
@@ -72,10 +73,12 @@ class App:
         self._config = settings
         self._kubelet = PeerSocket(str(settings.kubelet_dir / SOCKET), peer="kubelet", clock=boottime_s)
         self._nvml = NvmlLibrary(settings.driver_root)
+        self._schedule = IdleSchedule((lambda: idle_gpus(self._facts())) if settings.skips_idle_gpus else None)
         self._devices = self._make_devices()
         self._sources: Sources = self._make_sources()
         self._has_new_values = asyncio.Event()
         self._known_gpus = GpuFacts(gpus=())
+        self._idle_indexes: set[int] = set()
         self._limit_clock = LimitClock(time.monotonic())
         self._trends = Trends(time.monotonic())
         self._history_file = HistoryFile(settings.debug_socket.with_name("history.json"))
@@ -103,7 +106,7 @@ class App:
         ledgers = VirtualMemoryLedgers(settings.proc_root, procfs)
         cgroups = CgroupMemory(settings.cgroup_root, procfs)
         return Sources(
-            gpus=threaded("nvml", gpus.look, tells="GPU usage"),
+            gpus=threaded("nvml", lambda: gpus.look(self._schedule.begin_poll()), tells="GPU usage"),
             claims=threaded("claims", ClaimsTree(settings.agent).look, tells="the allocation of GPU shares"),
             health=threaded("health", health.load, tells="GPU health"),
             listed=Source("pod_resources", self._devices.read, tells="the allocation of whole GPUs and MIG devices"),
@@ -145,7 +148,7 @@ class App:
             debug_socket.take_name()
             memory.freeze_heap()
             if settings.shared_loads is not None:
-                UtilizationPublisher(settings.shared_loads, self._nvml).start()
+                UtilizationPublisher(settings.shared_loads, self._nvml, idle_indexes=lambda: self._idle_indexes).start()
             self._records = await self._history_file.load()
             async with self._kubelet, run.background_tasks(self._background()):
                 await stop.wait()
@@ -154,10 +157,15 @@ class App:
     def _background(self) -> dict[str, Coroutine[Any, Any, None]]:
         """The background tasks, by name."""
         reading = {
-            source.name: source.serve(every_s=self._config.poll_s, on_change=self._has_new_values.set) for source in self._sources
+            source.name: source.serve(every_s=self._config.poll_s, on_change=self._note_new_value) for source in self._sources
         }
         saving = self._history_file.serve(lambda: self._records, every_s=self._config.poll_s * _POLLS_PER_SAVE)
         return {**reading, "usage": self._keep_current(), "history": saving}
+
+    def _note_new_value(self) -> None:
+        self._has_new_values.set()
+        if self._schedule.has_skipped_active_gpu:  # so that a new pod is not shown with an old sample
+            self._sources.gpus.poll_soon()
 
     def _relevant_sources(self) -> list[Source[Any]]:
         """Returns the sources whose failure is a fault. Another project's device plugin stores no GPU health."""
@@ -183,6 +191,8 @@ class App:
         self._known_gpus = with_lost(self._sources.gpus.value, self._known_gpus)
         facts, now_s = self._facts(), time.monotonic()
         gpus, containers = gpu_usage(facts), container_usage(facts)
+        idle = idle_gpus(facts) if self._config.skips_idle_gpus else ()
+        self._idle_indexes = {gpu.index for gpu in gpus if gpu.uuid in idle}
         is_complete = None not in (facts.claims, facts.listed, facts.names)
         self._records = record_samples(
             self._records, containers, passed_ms=self._passed_ms(now_s), is_complete=is_complete, gpus=facts.gpus.gpus

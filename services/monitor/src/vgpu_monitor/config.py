@@ -53,6 +53,7 @@ class Config:
     http_listen: str
     cgroup_root: Path = Path(options.CGROUP_ROOT.default)
     gpu_setup_dir: Path | None = None  # None on a node without gpu-setup
+    skips_idle_gpus: bool = False
 
     @property
     def directories(self) -> tuple[Path, ...]:
@@ -90,6 +91,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         driver_root=options.absolute_path(values, options.DRIVER_ROOT),
         node=node,
         poll_s=options.seconds(values, options.USAGE_POLL),
+        skips_idle_gpus=not options.is_set(options.USAGE_POLL, argv, environ),
         reads_virtual_memory=options.flag(values, options.VIRTUAL_MEMORY),
         shared_loads=options.absolute_path(values, options.SHARED_LOADS) if values[options.SHARED_LOADS.name] else None,
         http_listen=values[options.HTTP_LISTEN.name],

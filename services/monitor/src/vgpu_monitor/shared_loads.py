@@ -10,7 +10,7 @@ import os
 import struct
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from pathlib import Path
 
 import structlog
@@ -33,7 +33,15 @@ _LOCK = struct.Struct("@hhqqi4x")  # struct flock: type, whence, start, length, 
 class UtilizationPublisher:
     """Updates the file in `folder` from a separate thread, because a call may hang in the driver."""
 
-    def __init__(self, folder: Path, library: NvmlLibrary, *, clock: Callable[[], float] = time.time) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        library: NvmlLibrary,
+        *,
+        clock: Callable[[], float] = time.time,
+        idle_indexes: Callable[[], Collection[int]] = tuple,
+    ) -> None:
+        self._idle_indexes = idle_indexes
         self._folder = folder
         self._library = library
         self._clock = clock
@@ -43,14 +51,14 @@ class UtilizationPublisher:
         threading.Thread(target=self._run, name="shared-loads", daemon=True).start()
 
     def write(self, file: int) -> None:
-        """Writes the utilization of all GPUs once.
+        """Writes the utilization of all GPUs that are not idle, once.
 
         Raises:
             NotReady: NVML is unavailable now.
             OSError: the file cannot be written.
         """
         since_us = int(self._clock() * 1_000_000) - _SPAN_US
-        for load in read_loads(self._library, since_us):
+        for load in read_loads(self._library, since_us, idle_indexes=self._idle_indexes()):
             _write_part(file, load, since_us)
 
     def _run(self) -> None:

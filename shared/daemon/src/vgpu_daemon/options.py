@@ -108,8 +108,8 @@ DEVICE_PLUGIN_GPUS = Option(
     "subset of --gpus that device-plugin advertises as `nvidia.com/gpu`: `none`, `all`, or comma-separated minor numbers and "
     "UUIDs; dra-plugin publishes the rest; set the same value for both services",
 )
-GPU_POLL = Option("gpu-poll", "10", "interval of GPU health checks, in seconds")
-USAGE_POLL = Option("usage-poll", "5", "interval of GPU usage polls, in seconds")
+GPU_POLL = Option("gpu-poll", "10", "interval of GPU health checks, in seconds; unless it is set, 60 for idle GPUs")
+USAGE_POLL = Option("usage-poll", "5", "interval of GPU usage polls, in seconds; unless it is set, 60 for idle GPUs")
 VIRTUAL_MEMORY = Option(
     "virtual-memory",
     "false",
@@ -282,6 +282,11 @@ def parse(
         print(f"{prog}: unknown argument {unknown[0]}")  # noqa: T201 - the usage is for the person at the terminal
         exit_now(EXIT_USAGE)
     return {option.name: getattr(known, option.name.replace("-", "_")) for option in options}
+
+
+def is_set(option: Option, argv: Sequence[str], environ: Mapping[str, str]) -> bool:
+    """Returns whether the user has set the option, even to its default."""
+    return option.env in environ or any(argument.partition("=")[0] == f"--{option.name}" for argument in argv)
 
 
 def absolute_path(given: Mapping[str, str], option: Option) -> Path:

@@ -44,6 +44,7 @@ class GpuSnapshot:
     `users` are the PIDs of the processes that use a GPU, in the PID namespace of this process. `shortfall` says why GPUs may be
     missing, and is empty when NVML counts all. `driver_load` differs after each load of the kernel driver. None where the kernel
     does not report it. `restricted` are the GPUs in MIG mode for which this process lacks the capability mig/monitor.
+    `empty` are the GPUs on which no memory is in use.
     """
 
     inventory: Inventory
@@ -52,6 +53,7 @@ class GpuSnapshot:
     shortfall: str = ""
     driver_load: int | None = None
     restricted: frozenset[GpuUuid] = frozenset()
+    empty: frozenset[GpuUuid] = frozenset()
 
 
 class EventKind(Enum):

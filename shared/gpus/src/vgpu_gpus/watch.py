@@ -11,6 +11,7 @@ import structlog
 
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.waiting import is_set_within
+from vgpu_gpus.idle import IdleSchedule
 from vgpu_gpus.inventory import Inventory
 from vgpu_gpus.owners import Owner, Owners
 from vgpu_gpus.readings import DriverUnusable, GpuSnapshot
@@ -52,9 +53,21 @@ class InventoryCache:
     """Caches the last inventory that could be read.
 
     `look` polls the GPUs and may block forever. Only one call of it runs at a time. `on_change` is called after every change.
+    With a `schedule`, `look` must skip the GPUs in its `skipped`.
     """
 
-    def __init__(self, look: Callable[[], GpuSnapshot], *, on_change: Callable[[], None], watcher: PollObserver) -> None:
+    def __init__(
+        self,
+        look: Callable[[], GpuSnapshot],
+        *,
+        on_change: Callable[[], None],
+        watcher: PollObserver,
+        schedule: IdleSchedule | None = None,
+    ) -> None:
+        self._schedule = schedule or IdleSchedule()
+        self._is_fresh = asyncio.Event()  # clear from a poll that skips a GPU to the end of one that skips none
+        self._is_fresh.set()
+        self.empty_gpus: frozenset[GpuUuid] = frozenset()  # at the last successful poll
         self._poll = look
         self._on_change = on_change
         self._watcher = watcher
@@ -103,13 +116,32 @@ class InventoryCache:
         """Which of our services publishes each GPU. Empty while no GPU is known."""
         return {} if self.cached_inventory is None else {gpu.uuid: owners.owner_of(gpu) for gpu in self.cached_inventory.gpus}
 
+    def skippable_gpus(self) -> set[GpuUuid]:
+        """Returns the GPUs that a poll may skip while they are healthy and no pod holds them.
+
+        Those in MIG mode are omitted, because an administrator's new instances cause no event.
+        """
+        if self.cached_inventory is None or self.fault:
+            return set()
+        return {gpu.uuid for gpu in self.cached_inventory.gpus if not gpu.is_mig} - self.cached_inventory.lost
+
     def poll_soon(self) -> None:
-        """Makes `serve` poll immediately. Must be called on the event loop."""
+        """Makes `serve` poll all GPUs immediately. Must be called on the event loop."""
+        self._schedule.request_full_poll()
         self._is_wanted.set()
+
+    async def refresh_skipped(self) -> None:
+        """Waits until `serve` has polled the GPUs that its last poll skipped, or has reported that NVML does not respond."""
+        if not self._is_fresh.is_set():
+            if self._schedule.skipped:  # otherwise that poll is already running
+                self.poll_soon()
+            await self._is_fresh.wait()
 
     async def refresh(self, *, patience_s: float) -> None:
         """Polls the GPUs, or keeps waiting for a poll that is still running. Returns after at most `patience_s` seconds."""
         if self._pending is None or self._pending.cancelled():  # a caller was cancelled before the thread started
+            if self._schedule.begin_poll():
+                self._is_fresh.clear()
             self._pending = self._executor.submit(self._poll)
         waiting = asyncio.wrap_future(self._pending)
         try:
@@ -119,6 +151,10 @@ class InventoryCache:
         finally:
             if not waiting.done():
                 waiting.cancel()
+        if done and self._schedule.skipped:
+            self._is_fresh.clear()  # again, if this poll had timed out
+        else:
+            self._is_fresh.set()
         if not done:
             self._report_fault(f"NVML has not responded for more than {patience_s:g} s")
             self._watcher.unanswered()
@@ -133,7 +169,7 @@ class InventoryCache:
             self._report_fault(look.shortfall)
         else:
             self._fault.end()
-        self._users = look.users
+        self._users, self.empty_gpus = look.users, look.empty
         inventory = look.inventory
         self.become(inventory if self.cached_inventory is None else inventory.with_lost_gpus(self.cached_inventory))
         self._watcher.looked(look)
@@ -141,7 +177,7 @@ class InventoryCache:
     async def serve(self, *, every_s: float = REFRESH_S) -> None:
         """Refreshes every `every_s` seconds, and at once after `poll_soon`, until cancelled."""
         while True:
-            await is_set_within(self._is_wanted, every_s)
+            await is_set_within(self._is_wanted, self._schedule.pause_s(every_s))
             self._is_wanted.clear()
             await self.refresh(patience_s=REFRESH_S)
 

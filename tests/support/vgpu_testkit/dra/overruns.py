@@ -161,7 +161,7 @@ class OverrunNode:
 class ForeignStateNode(OverrunNode, NoRecorder):
     """The same node with the watch for foreign state. `told` has its Events, and `reads` counts its queries of memory."""
 
-    def __init__(self, tree: DraTree) -> None:
+    def __init__(self, tree: DraTree, *, skips_idle_gpus: bool = False) -> None:
         super().__init__(tree)
         self.mode, self.unattributed_mib, self.schedulable, self.reads = "", 0, {"vgpu-5"}, 0
         self.told: list[tuple[str, Severity, str]] = []
@@ -172,6 +172,7 @@ class ForeignStateNode(OverrunNode, NoRecorder):
             read_compute_mode=lambda gpu: self.mode,
             schedulable=lambda: self.schedulable,
             recorder=self,
+            skips_idle_gpus=skips_idle_gpus,
         )
 
     def read_memory(self, gpu: str) -> GpuMemory:

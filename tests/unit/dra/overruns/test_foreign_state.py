@@ -154,3 +154,34 @@ async def test_shipped_times_are_14_s_for_the_gpu_a_second_for_a_new_pod_and_180
         await virtual_time.advance(185)  # until the first round after 180 s
 
     assert scene.told == [("web", "Warning", WARNING)] * 2
+
+
+@pytest.fixture
+async def idle_scene(node, virtual_time, monkeypatch):
+    """The scene with the default intervals, at the start of a minute."""
+    clock = asyncio.get_running_loop().time
+    began_s = clock()
+    monkeypatch.setattr(foreign_watch, "time", SimpleNamespace(monotonic=lambda: round(clock() - began_s, 3)))
+    return ForeignStateNode(node, skips_idle_gpus=True)
+
+
+async def test_desktop_on_an_idle_gpu_is_polled_once_a_minute(idle_scene, virtual_time):
+    idle_scene.hold(1500)
+    async with run.background_tasks({"watch": idle_scene.watch.serve()}):
+        await virtual_time.advance(30)
+        idle_scene.reads = 0
+        await virtual_time.advance(180)
+
+    assert (idle_scene.memory(), idle_scene.reads) == ({"false": 1500}, 3)
+
+
+async def test_new_share_is_warned_within_5_s_of_what_appeared_while_its_gpu_was_idle(idle_scene, virtual_time):
+    async with run.background_tasks({"watch": idle_scene.watch.serve()}):
+        await virtual_time.advance(12.5)
+        idle_scene.hold(70000)
+        await virtual_time.advance(20)
+        assert (idle_scene.memory(), idle_scene.reads) == ({}, 1)
+        idle_scene.start("web", "16Gi")
+        await virtual_time.advance(5)
+
+    assert idle_scene.told == [("web", "Warning", WARNING)]

@@ -9,6 +9,7 @@ from vgpu_dra.claims.api import ApiClaims
 from vgpu_dra.claims.consumers import ClaimConsumers
 from vgpu_dra.partitions.policy.assigner import THROUGH_NRI, PrepareMode
 from vgpu_gpus import inventory
+from vgpu_gpus.watch import InventoryCache
 from vgpu_kube.allocation import Allocation
 from vgpu_state import driver
 from vgpu_state.claims import ClaimRef, EagerReason, PodRef
@@ -39,12 +40,18 @@ class ClaimLookup:
     """
 
     def __init__(
-        self, source: ClaimSource, mode: ModeSource, consumers: ClaimConsumers, gpu_check: GpuCheck | None = None
+        self,
+        source: ClaimSource,
+        mode: ModeSource,
+        consumers: ClaimConsumers,
+        gpu_check: GpuCheck | None = None,
+        gpus: InventoryCache | None = None,
     ) -> None:
         self._source = source
         self._mode = mode
         self._consumers = consumers
         self._gpu_check = gpu_check
+        self._gpus = gpus
 
     async def fetch(self, claim: ClaimRef) -> Mapping[str, Any]:
         """Fetches the ResourceClaim.
@@ -57,6 +64,11 @@ class ClaimLookup:
     async def has_terminated(self, pod: PodRef) -> bool:
         """Returns whether a pod with claims has terminated or does not exist. Always False without an API server."""
         return isinstance(self._source, ApiClaims) and await self._source.has_terminated(pod)
+
+    async def refresh_idle_gpus(self) -> None:
+        """Polls the idle GPUs, whose state can be a minute old."""
+        if self._gpus is not None:
+            await self._gpus.refresh_skipped()
 
     async def check_gpus(self, allocation: Allocation) -> None:
         """Checks that no other GPU stack conflicts with the GPUs of a new claim.

@@ -47,6 +47,9 @@ class UncheckedHealth:
     def taints(self) -> Taints:
         return {}
 
+    def suspect_gpus(self) -> set[GpuUuid]:
+        return set()
+
     def state_of(self, uuid: GpuUuid | MigUuid) -> ReportedHealth:
         return ReportedHealth(condition=Condition.UNKNOWN, message=_REASON)
 

@@ -94,6 +94,8 @@ class ClaimCallHandler:
                 self._calls.recorder.claim(ref, Reason.POLICY_UNKNOWN, remark)
             assignment = THROUGH_NRI
             if not self._claims.keeps_record(allocation):
+                timeout_message = f"claim {ref}: NVML did not respond"
+                await self._retry_until(self._lookup.refresh_idle_gpus, timeout_message, deadline_s=deadline_s)
                 timeout_message = f"claim {ref}: the check for other GPU stacks did not complete"
                 await self._retry_until(lambda: self._lookup.check_gpus(allocation), timeout_message, deadline_s=deadline_s)
                 timeout_message = f"claim {ref}: nri-plugin has no session, and the claim's pods could not be read"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import time
 from collections.abc import Callable, Collection
 from datetime import UTC, datetime
@@ -18,6 +19,7 @@ from vgpu_dra.overruns.policy.shares import NodeClaims, NodeLimits, Sample
 from vgpu_dra.overruns.sampler import Sampler, read_claims
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.tree.ledger import Ledger
+from vgpu_gpus.idle import IdleSchedule
 from vgpu_gpus.inventory import Gpu
 from vgpu_state.errors import NotReady
 from vgpu_state.ids import GpuUuid
@@ -44,7 +46,9 @@ class ForeignStateWatch:
         read_compute_mode: Callable[[str], str],
         schedulable: Callable[[], Collection[str]],
         recorder: Recorder,
+        skips_idle_gpus: bool = False,
     ) -> None:
+        self._schedule = IdleSchedule(self._idle_gpus if skips_idle_gpus else None, clock=time.monotonic)
         self._ledger = ledger
         self._node = node
         self._sampler = sampler
@@ -74,19 +78,22 @@ class ForeignStateWatch:
 
     async def serve(self) -> None:
         """Polls until cancelled."""
-        while True:
-            for _ in range(_POLLS_PER_ROUND - 1):
-                await asyncio.sleep(POLL_S)
-                if urgent := self._take_urgent():
-                    await self._poll([gpu for gpu in self._watched_gpus() if gpu.uuid in urgent])
-            await asyncio.sleep(POLL_S)
-            await self.poll()
+        for tick in itertools.count(1):
+            await asyncio.sleep(self._schedule.pause_s(POLL_S))
+            if tick % _POLLS_PER_ROUND == 0 or self._schedule.is_full_poll_due or self._schedule.has_skipped_active_gpu:
+                await self.poll()
+            elif urgent := self._take_urgent():
+                await self._poll([gpu for gpu in self._watched_gpus() if gpu.uuid in urgent])
 
     async def poll(self) -> None:
-        """Polls all GPUs once."""
-        gpus = self._watched_gpus()
+        """Polls all GPUs once, except the idle ones that were polled in this minute."""
+        gpus, skipped = self._watched_gpus(), self._schedule.begin_poll()
         self._histories = {gpu.uuid: self._histories.get(gpu.uuid) or GpuHistory() for gpu in gpus}
-        await self._poll(gpus)
+        await self._poll([gpu for gpu in gpus if gpu.uuid not in skipped])
+
+    def _idle_gpus(self) -> set[GpuUuid]:
+        settled = {uuid for uuid, history in self._histories.items() if history.is_settled}
+        return settled - shares.shared_gpus(list(self._ledger.records.values()))
 
     def _take_urgent(self) -> set[GpuUuid]:
         """Returns the GPUs with a finding to confirm, and after a change of the claims all with foreign state.

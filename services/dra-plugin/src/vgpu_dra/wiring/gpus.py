@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from vgpu_dra.config import Config
 from vgpu_dra.health.unchecked import UncheckedHealth
 from vgpu_gpus.health.monitor import HealthMonitor
+from vgpu_gpus.idle import IdleSchedule
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_gpus.nvml.reader import NvmlReader
 from vgpu_gpus.readings import GpuSnapshot
@@ -15,13 +16,14 @@ from vgpu_gpus.setup.watch import SetupInventoryCache
 from vgpu_gpus.watch import InventoryCache
 
 
-def gpu_watch(
+def gpu_watch(  # noqa: PLR0913 - the last three are keyword-only
     settings: Config,
     nvml: NvmlLibrary,
     health: HealthMonitor | UncheckedHealth,
     *,
     mark: Callable[[GpuSnapshot], GpuSnapshot],
     on_change: Callable[[], None],
+    find_idle: Callable[[], Iterable[str]] | None = None,
 ) -> InventoryCache:
     """Builds the GPU poller. `mark` post-processes each poll's result. `on_change` is called when GPUs or MIG devices change."""
 
@@ -29,13 +31,17 @@ def gpu_watch(
         health.gpus_changed()
         on_change()
 
+    def poll() -> GpuSnapshot:
+        return mark(reader.look(schedule.skipped))
+
+    schedule = IdleSchedule(find_idle if settings.skips_idle_gpus else None)
     file = setup_file(settings)
     reader = NvmlReader(nvml, proc_root=settings.proc_root, setup=file)
     if file is None:
-        return InventoryCache(lambda: mark(reader.look()), on_change=gpus_changed, watcher=health)
+        return InventoryCache(poll, on_change=gpus_changed, watcher=health, schedule=schedule)
     if isinstance(health, HealthMonitor):
         health.follow(file)
-    gpus = SetupInventoryCache(lambda: mark(reader.look()), on_change=gpus_changed, watcher=health)
+    gpus = SetupInventoryCache(poll, on_change=gpus_changed, watcher=health, schedule=schedule)
     gpus.follow(file, on_instances=on_change)
     return gpus
 

@@ -29,7 +29,9 @@ def overrun_watch(settings: Config, state: NodeState, nvml: NvmlLibrary, calls: 
     )
 
 
-def foreign_state_watch(state: NodeState, nvml: NvmlLibrary, calls: Calls, plane: ControlPlane | None) -> ForeignStateWatch:
+def foreign_state_watch(
+    state: NodeState, nvml: NvmlLibrary, calls: Calls, plane: ControlPlane | None, *, skips_idle_gpus: bool = False
+) -> ForeignStateWatch:
     """Returns a watch with its own NVML thread, so that it never delays the stop of an overrun."""
     query = ProcessQuery(nvml)
     watch = ForeignStateWatch(
@@ -39,6 +41,7 @@ def foreign_state_watch(state: NodeState, nvml: NvmlLibrary, calls: Calls, plane
         read_compute_mode=query.compute_mode,
         schedulable=partial(_schedulable, plane),
         recorder=calls.recorder,
+        skips_idle_gpus=skips_idle_gpus,
     )
     calls.metrics.watch_foreign_state(
         memory=watch.memory_gauge, compute_mode=watch.compute_mode_gauge, pod_memory=watch.pod_memory_gauge

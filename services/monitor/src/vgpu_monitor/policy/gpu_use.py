@@ -35,6 +35,17 @@ def gpu_usage(facts: Facts) -> tuple[PhysicalGpuUsage, ...]:
     return tuple(_gpu_in_use(gpu, facts) for gpu in facts.gpus.gpus)
 
 
+def idle_gpus(facts: Facts) -> set[str]:
+    """Returns the GPUs without MIG devices that no pod holds or uses. Empty while the allocations are unknown."""
+    if facts.claims is None or facts.listed is None:
+        return set()
+    held: set[str] = {result.gpu_uuid for claim in facts.claims for result in claim.record.results}
+    held.update(*map(plugin_uuids, facts.listed))
+    in_pods = facts.gpus.container_by_pid.keys()
+    unused = (gpu for gpu in facts.gpus.gpus if in_pods.isdisjoint(process.pid for process in gpu.processes or ()))
+    return {gpu.use.uuid for gpu in unused if not gpu.migs} - held
+
+
 def _without_readings(gpu: GpuSample) -> GpuSample:
     use = gpu.use
     named = PhysicalGpuUsage(index=use.index, number=use.number, uuid=use.uuid, model=use.model, memory_bytes=use.memory_bytes)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from vgpu_daemon.kernel.cgroup import ContainerCgroup
 from vgpu_daemon.kernel.procfs import Procfs
@@ -20,13 +20,13 @@ class GpuUsageSource:
         self._procfs = procfs
         self._container_by_pid: Mapping[int, RuntimeId] = {}
 
-    def look(self) -> GpuFacts:
-        """Returns the current state of the GPUs. It may block forever.
+    def look(self, skipped: Collection[str] = ()) -> GpuFacts:
+        """Returns the current state of the GPUs, and the last one of those in `skipped`. It may block forever.
 
         Raises:
             NotReady: there is no driver, or no GPU answers.
         """
-        gpus = self._reader.look()
+        gpus = self._reader.look(skipped)
         pids = {process.pid for gpu in gpus for process in gpu.processes or ()}
         pids |= {process.pid for gpu in gpus for mig in gpu.migs for process in mig.processes or ()}
         departed = {process.pid for gpu in gpus for process in gpu.departed}

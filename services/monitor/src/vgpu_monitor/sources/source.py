@@ -10,6 +10,7 @@ from typing import Generic, TypeVar
 import structlog
 
 from vgpu_daemon.faults import Fault
+from vgpu_daemon.waiting import is_set_within
 from vgpu_state.errors import VgpuError
 
 _log = structlog.get_logger()
@@ -33,6 +34,7 @@ class Source(Generic[_T]):
         self._gaps = gaps
         self._fault = Fault()
         self._fault.begins(_NOT_READ)
+        self._is_wanted = asyncio.Event()
         self.value: _T | None = None
 
     @property
@@ -44,6 +46,10 @@ class Source(Generic[_T]):
     def fault(self) -> str | None:
         """A message for users about what is unknown and why. None while the source is healthy."""
         return f"{self._tells} is unknown: {self._fault.reason}" if self._fault.reason else None
+
+    def poll_soon(self) -> None:
+        """Makes `serve` read again without a pause."""
+        self._is_wanted.set()
 
     async def serve(self, *, every_s: float, on_change: Callable[[], None]) -> None:
         """Reads until cancelled. Calls `on_change` after each read, and when one takes too long.
@@ -62,7 +68,8 @@ class Source(Generic[_T]):
                 reading.cancel()
             self._take(reading)
             on_change()
-            await asyncio.sleep(every_s - asyncio.get_running_loop().time() % every_s)
+            await is_set_within(self._is_wanted, every_s - asyncio.get_running_loop().time() % every_s)
+            self._is_wanted.clear()
 
     def _take(self, reading: asyncio.Future[_T]) -> None:
         try:

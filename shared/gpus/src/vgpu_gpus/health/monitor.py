@@ -106,6 +106,10 @@ class HealthMonitor:
         """The reported taints by device. Devices without taints are left out."""
         return self._reported.taints
 
+    def suspect_gpus(self) -> set[GpuUuid]:
+        """Returns the GPUs with a taint or a recent error. No poll may skip them, because their diagnosis needs new readings."""
+        return {uuid for uuid, gpu in self._node.gpus.items() if gpu.taints or gpu.heard or gpu.incident}
+
     def state_of(self, uuid: GpuUuid | MigUuid) -> ReportedHealth:
         """The reported health of a GPU, or of a MIG device, which has the faults of its GPU too. Unknown while NVML hangs."""
         if self.quiet_s > UNKNOWN_S:

@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import pynvml
 import structlog
@@ -135,11 +135,25 @@ class NvmlLibrary:
         self._session = 0
         self._borrowers: Counter[int] = Counter()  # by session
         self._changed = threading.Condition()
+        self._constants: dict[tuple[object, str], Any] = {}  # of the open session, by query and GPU
 
     @property
     def path(self) -> Path | None:
         """The loaded library. None until a session was opened."""
         return self._path
+
+    @property
+    def session(self) -> int:
+        """The number of the latest session."""
+        return self._session
+
+    def read_once(self, query: Callable[..., _T], *arguments: object, gpu: str = "") -> _T:
+        """Runs a query whose result cannot change within a session, until it has succeeded. `gpu` is the UUID of its subject."""
+        constants = self._constants  # another thread may open a new session meanwhile
+        if (query, gpu) not in constants:
+            constants[query, gpu] = query(*arguments)
+        result: _T = constants[query, gpu]
+        return result
 
     def open(self) -> None:
         """Opens a session. Does nothing when one is open, unless the library's file was removed or replaced since.
@@ -158,6 +172,7 @@ class NvmlLibrary:
         pynvml.nvmlInit()
         with self._changed:
             self._session += 1
+            self._constants = {}
             self._is_open = True
 
     def close(self) -> None:

@@ -5,7 +5,7 @@ It runs many times a second, so it queries nothing else.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -30,18 +30,20 @@ class GpuLoad:
     graphics: tuple[Process, ...]
 
 
-def read_loads(library: NvmlLibrary, since_us: int) -> Iterator[GpuLoad]:
-    """Yields each GPU's utilization since that time. Skips unresponsive GPUs, and those in MIG mode, which have no shares.
+def read_loads(library: NvmlLibrary, since_us: int, *, idle_indexes: Collection[int] = ()) -> Iterator[GpuLoad]:
+    """Yields each GPU's utilization since that time. Skips idle and unresponsive GPUs, and those in MIG mode.
 
     Raises:
         NotReady: no session is open, or there is no driver any more.
     """
     with library.borrowed():
         try:
-            count = pynvml.nvmlDeviceGetCount()
+            count = library.read_once(pynvml.nvmlDeviceGetCount)
         except pynvml.NVMLError as exc:
             raise NotReady(f"NVML error: {exc}") from exc
         for index in range(count):
+            if index in idle_indexes:
+                continue
             try:
                 gpu = pynvml.nvmlDeviceGetHandleByIndex(index)
                 if not mig.is_partitioned(gpu):

@@ -43,11 +43,14 @@ class NvlinkGroups:
         self._read_for: list[tuple[GpuUuid, int, bool]] = []
         self._polls_left = 0
 
-    def assign(self, gpus: Sequence[Gpu]) -> tuple[Gpu, ...]:
-        """The GPUs with their groups. Needs an open session, and raises no NVML error."""
+    def assign(self, gpus: Sequence[Gpu], *, may_reread: bool = True) -> tuple[Gpu, ...]:
+        """Returns the GPUs with their groups. Needs an open session, and raises no NVML error.
+
+        Without `may_reread`, and for a single GPU, the links are read only if the GPUs have changed.
+        """
         present = [(gpu.uuid, gpu.minor, gpu.is_mig) for gpu in gpus]
         self._polls_left -= 1
-        if present != self._read_for or self._polls_left <= 0:
+        if present != self._read_for or (may_reread and len(gpus) > 1 and self._polls_left <= 0):
             self._read_for, self._polls_left = present, _POLLS_PER_READ
             self._links |= {gpu.minor: self._current(gpu) for gpu in gpus}
             self._groups = nvlink_groups(self._links)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
@@ -14,6 +14,7 @@ import pynvml
 from vgpu_gpus.nvml import health, mig, pci
 from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, not_ready, query_deprecated, query_optional, text
 from vgpu_gpus.nvml.samples import read_samples
+from vgpu_gpus.nvml.scan import GpuScan
 from vgpu_gpus.setup.file import StatusFile
 from vgpu_gpus.use import GpuMemory, GpuSample, MigSample, ProcessUsage
 from vgpu_state.errors import NotReady
@@ -45,13 +46,14 @@ class UsageReader:
     def __init__(self, library: NvmlLibrary, *, clock: Callable[[], float] = time.time, setup: StatusFile | None = None) -> None:
         self._setup = setup
         self._library = library
+        self._scan = GpuScan[GpuSample](library)
         self._clock = clock
         self._since_us = int(clock() * 1_000_000) - _FIRST_SPAN_US
         self._most_gpus = 0
         self._incomplete_polls = 0
 
-    def look(self) -> tuple[GpuSample, ...]:
-        """Returns the GPUs that respond, in NVML's order.
+    def look(self, skipped: Collection[str] = ()) -> tuple[GpuSample, ...]:
+        """Returns the GPUs that respond, in NVML's order. Those in `skipped` keep their last sample.
 
         Utilization covers the time since the last successful poll, and at least two seconds.
 
@@ -61,7 +63,7 @@ class UsageReader:
         now_us = int(self._clock() * 1_000_000)
         try:
             self._library.open()
-            gpus, failures = _poll(min(self._since_us, now_us - _SHORTEST_SPAN_US), self._setup)
+            gpus, failures = self._scan.run(partial(self._read, min(self._since_us, now_us - _SHORTEST_SPAN_US)), skipped)
         except pynvml.NVMLError as exc:
             if ends_session(exc):
                 self._library.close()
@@ -74,7 +76,15 @@ class UsageReader:
         if not gpus:
             raise NotReady(f"NVML error: {'; '.join(failures) or 'there is no GPU'}")
         self._since_us = now_us
-        return gpus
+        return tuple(gpus)
+
+    def _read(self, since_us: int, handle: Any, index: int, uuid: str) -> GpuSample:  # Any: pynvml's opaque pointer
+        gpu = _read_sample(self._library, handle, index, uuid, since_us)
+        if self._setup is None:
+            return replace(gpu, migs=query_optional(partial(read_migs, handle)) or ())
+        if (entry := self._setup.gpu(uuid)) and query_optional(partial(mig.is_partitioned, handle)):
+            return entry.with_usage(gpu)
+        return gpu
 
 
 class ProcessQuery:
@@ -139,25 +149,10 @@ def _read_graphics_pids(gpu: Any) -> frozenset[int]:
     return frozenset(process.pid for process in graphics or ()) - {process.pid for process in compute}
 
 
-def _poll(since_us: int, setup: StatusFile | None) -> tuple[tuple[GpuSample, ...], list[str]]:
-    """Returns the GPUs, and an error message for each that does not respond."""
-    gpus: list[GpuSample] = []
-    failures: list[str] = []
-    for index in range(pynvml.nvmlDeviceGetCount()):
-        try:
-            handle = pynvml.nvmlDeviceGetHandleByIndex(index)
-            gpu = _read(handle, index, since_us)
-            if setup is None:
-                gpu = replace(gpu, migs=query_optional(partial(read_migs, handle)) or ())
-            elif (entry := setup.gpu(gpu.use.uuid)) and query_optional(partial(mig.is_partitioned, handle)):
-                gpu = entry.with_usage(gpu)
-            gpus.append(gpu)
-        except pynvml.NVMLError as exc:
-            failures.append(f"GPU at NVML index {index}: {exc}")
-    return tuple(gpus), failures
+def _read_sample(library: NvmlLibrary, gpu: Any, index: int, uuid: str, since_us: int) -> GpuSample:
+    def read_constant(query: Callable[[Any], Any]) -> Any:
+        return library.read_once(query, gpu, gpu=uuid)
 
-
-def _read(gpu: Any, index: int, since_us: int) -> GpuSample:  # Any: pynvml's opaque pointer
     memory = health.read_memory(gpu)
     utilization = query_optional(lambda: pynvml.nvmlDeviceGetUtilizationRates(gpu))
     milliwatts = query_optional(lambda: pynvml.nvmlDeviceGetPowerUsage(gpu))
@@ -165,9 +160,9 @@ def _read(gpu: Any, index: int, since_us: int) -> GpuSample:  # Any: pynvml's op
     return GpuSample(
         use=PhysicalGpuUsage(
             index=index,
-            number=pynvml.nvmlDeviceGetMinorNumber(gpu),
-            uuid=text(pynvml.nvmlDeviceGetUUID(gpu)),
-            model=text(query_optional(lambda: pynvml.nvmlDeviceGetName(gpu)) or ""),
+            number=read_constant(pynvml.nvmlDeviceGetMinorNumber),
+            uuid=uuid,
+            model=text(query_optional(lambda: read_constant(pynvml.nvmlDeviceGetName)) or ""),
             memory_bytes=memory.total_bytes,
             memory_used_bytes=memory.used_bytes,
             compute_used_percent=None if utilization is None else utilization.gpu,
@@ -179,7 +174,7 @@ def _read(gpu: Any, index: int, since_us: int) -> GpuSample:  # Any: pynvml's op
         ),
         processes=processes,
         departed=departed,
-        pci_bus_id=query_optional(lambda: pci.bus_id(text(pynvml.nvmlDeviceGetPciInfo(gpu).busId))),
+        pci_bus_id=query_optional(lambda: pci.bus_id(text(read_constant(pynvml.nvmlDeviceGetPciInfo).busId))),
         is_exclusive=query_optional(lambda: pynvml.nvmlDeviceGetComputeMode(gpu)) == pynvml.NVML_COMPUTEMODE_EXCLUSIVE_PROCESS,
     )
 

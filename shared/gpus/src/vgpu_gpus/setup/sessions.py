@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -12,12 +12,13 @@ from typing import Any
 import pynvml
 
 from vgpu_gpus.nvml import health, pci
-from vgpu_gpus.nvml.library import NvmlLibrary, query_optional, text
+from vgpu_gpus.nvml.library import NvmlLibrary, query_optional
+from vgpu_gpus.nvml.scan import GpuScan
 from vgpu_gpus.nvml.search import GpuSearch
 from vgpu_gpus.setup.gpu import GpuGone, ManagedGpu, translated
 from vgpu_gpus.setup.layout import LayoutReader
 from vgpu_state import ids
-from vgpu_state.errors import NotReady, VgpuError
+from vgpu_state.errors import NotReady
 from vgpu_state.ids import GpuUuid
 
 _POLLS_PER_SEARCH = 6  # while a GPU is missing
@@ -38,6 +39,7 @@ class Sessions:
         self._session = 0
         self._gpus: dict[GpuUuid, ManagedGpu] = {}
         self._layouts: defaultdict[GpuUuid, LayoutReader] = defaultdict(LayoutReader)
+        self._scan = GpuScan[tuple[GpuUuid, ManagedGpu]](library)
         self._search = GpuSearch()
         self._most_gpus = 0
         self._incomplete_polls = 0
@@ -60,12 +62,13 @@ class Sessions:
             with self._lock:
                 self._users -= 1
 
-    def gpus(self) -> tuple[list[GpuUuid], list[str]]:
-        """The GPUs, and a message for each that does not respond. NVML must be open."""
+    def gpus(self, skipped: Collection[str] = ()) -> tuple[list[GpuUuid], list[str]]:
+        """The GPUs, and a message for each that does not respond. Those in `skipped` are not queried. NVML must be open."""
         self._is_useless = True
-        uuids, failures = self._enumerate()
+        uuids, failures = self._enumerate(skipped)
         self._is_useless = not uuids
-        self._search_if_missing(len(uuids), has_failures=bool(failures))
+        if self._incomplete_polls or not skipped:
+            self._search_if_missing(len(uuids), has_failures=bool(failures))
         return uuids, failures
 
     def gpu(self, uuid: GpuUuid) -> ManagedGpu:
@@ -106,20 +109,16 @@ class Sessions:
             self._gpus = {}
         return is_new
 
-    def _enumerate(self) -> tuple[list[GpuUuid], list[str]]:
-        gpus, failures = {}, []
+    def _enumerate(self, skipped: Collection[str] = ()) -> tuple[list[GpuUuid], list[str]]:
         with translated("cannot count the GPUs"):
-            count = pynvml.nvmlDeviceGetCount()
-        for index in range(count):
-            try:
-                handle = pynvml.nvmlDeviceGetHandleByIndex(index)
-                uuid = ids.parse_gpu_uuid(text(pynvml.nvmlDeviceGetUUID(handle)))
-                health.read_memory(handle)  # NVML still knows the UUID of a GPU that is lost
-                gpus[uuid] = self._manage(uuid, handle)
-            except (pynvml.NVMLError, VgpuError) as exc:
-                failures.append(f"GPU at NVML index {index}: {exc}")
-        self._gpus = gpus
-        return list(gpus), failures
+            gpus, failures = self._scan.run(self._reach, skipped)
+        self._gpus = dict(gpus)
+        return list(self._gpus), failures
+
+    def _reach(self, handle: Any, _: int, reported_uuid: str) -> tuple[GpuUuid, ManagedGpu]:
+        uuid = ids.parse_gpu_uuid(reported_uuid)
+        health.read_memory(handle)  # NVML still knows the UUID of a GPU that is lost
+        return uuid, self._manage(uuid, handle)
 
     def _manage(self, uuid: GpuUuid, handle: Any) -> ManagedGpu:  # Any: pynvml's opaque pointer
         return ManagedGpu(uuid, handle, self._layouts[uuid], proc_root=self._proc_root)

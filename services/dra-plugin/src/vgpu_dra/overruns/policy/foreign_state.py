@@ -10,6 +10,7 @@ from datetime import datetime
 from vgpu_dra.events.documents import Reason, Severity
 from vgpu_dra.overruns.policy.reports import PodEvent, is_roughly_correct
 from vgpu_dra.overruns.policy.shares import GpuUsage
+from vgpu_gpus.idle import EMPTY_BYTES
 from vgpu_gpus.use import GpuMemory
 from vgpu_state.claims import PodRef
 from vgpu_state.ids import PodUid
@@ -19,7 +20,6 @@ from vgpu_state.objects.overruns import REPEAT_S, TOLERANCE_BYTES
 
 # The driver frees the memory of a process some time after its exit.
 POLLS_TO_CONFIRM = 5
-_IDLE_BYTES = 128 << 20  # GPUs without any process have shown up to 116 MiB as used
 _MOST_PODS = 3
 
 
@@ -59,9 +59,14 @@ class GpuHistory:
         return self._is_suspect
 
     @property
+    def is_settled(self) -> bool:
+        """Whether all findings are confirmed and harmless."""
+        return not self._is_suspect and not any(finding.is_harmful for finding in self.findings)
+
+    @property
     def has_foreign_state(self) -> bool:
         """Whether the last poll found anything that could keep a new share from working, reported or not."""
-        return self._mode_polls > 0 or self._recent_bytes[-1] > _IDLE_BYTES
+        return self._mode_polls > 0 or self._recent_bytes[-1] > EMPTY_BYTES
 
     def take_due(self, poll: Poll, *, now_s: float, now: datetime) -> list[PodEvent]:
         """Notes one poll, and returns the Events to record now. `now_s` is a monotonic time, and `now` is for display only."""
@@ -79,7 +84,7 @@ class GpuHistory:
         usage, lasting_bytes = poll.usage, min(list(self._recent_bytes)[-polls:])
         if self._mode_polls >= polls:
             yield ForeignFinding(state=ForeignState(gpu_uuid=usage.gpu.uuid, compute_mode=poll.compute_mode), is_harmful=True)
-        is_harmful = bool(usage.shares) and lasting_bytes > max(usage.unallocated_bytes, _IDLE_BYTES)
+        is_harmful = bool(usage.shares) and lasting_bytes > max(usage.unallocated_bytes, EMPTY_BYTES)
         # Shares from before a lower ratio keep their size, and can reach into what is held back.
         if is_harmful or lasting_bytes > min(poll.held_back_bytes, usage.unallocated_bytes) + TOLERANCE_BYTES:
             pods = tuple(
