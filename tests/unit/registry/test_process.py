@@ -145,6 +145,14 @@ GARBAGE = st.one_of(
 
 
 @pytest.mark.usefixtures("dra")
+@pytest.mark.parametrize("sent", [b"\0\0", b"\0\0\0\0\x09", b"\0\0\0\0\x09\x0a"])
+async def test_truncated_request_is_rejected_though_asserts_are_off(channel: Channel, started: Started, sent: bytes) -> None:
+    async with started():
+        with pytest.raises(GRPCError, match="the request message is truncated or compressed"):
+            await _send_unframed(channel, sent)
+
+
+@pytest.mark.usefixtures("dra")
 async def test_garbage_ends_its_own_connection_only(node: RegistryNode, channel: Channel, started: Started) -> None:
     node.runs(CONTAINER, [ME])
     node.bind(CONTAINER)
@@ -270,3 +278,10 @@ async def _send_raw(node: RegistryNode, raw: bytes) -> None:
         await UnaryUnaryMethod[Any, Any](channel, ROUTE, bytes, ContainerDeviceResponse)(raw, timeout=PATIENCE_S)
     finally:
         channel.close()
+
+
+async def _send_unframed(channel: Channel, sent: bytes) -> None:
+    async with UnaryUnaryMethod[Any, Any](channel, ROUTE, bytes, ContainerDeviceResponse).open(timeout=PATIENCE_S) as call:
+        await call.send_request()
+        await call._stream.send_data(sent, end_stream=True)
+        await call.recv_message()

@@ -199,6 +199,7 @@ class GrpcServer:
 def _whole_request(stream: Stream[Any, Any], receive_s: float) -> Callable[[], Awaitable[Any]]:
     """Returns a `recv_message` for the stream that rejects a missing, malformed or late request."""
     receive = stream.recv_message
+    _reject_short_reads(stream._stream)
 
     async def recv_message() -> Any:
         try:
@@ -206,13 +207,26 @@ def _whole_request(stream: Stream[Any, Any], receive_s: float) -> Callable[[], A
                 message = await receive()
         except TimeoutError as exc:
             raise GRPCError(Status.INVALID_ARGUMENT, f"the request was not complete within {receive_s:g} s") from exc
-        except (AssertionError, NotImplementedError) as exc:  # what grpclib raises for broken gRPC frames
+        except (AssertionError, EOFError, NotImplementedError) as exc:  # broken gRPC frames
             raise GRPCError(Status.INVALID_ARGUMENT, "the request message is truncated or compressed") from exc
         if message is None:
             raise GRPCError(Status.INVALID_ARGUMENT, "the call carries no request message")
         return message
 
     return recv_message
+
+
+def _reject_short_reads(stream: Any) -> None:  # Any: grpclib.protocol.Stream has no public name
+    """Makes the stream fail a message that ends after its prefix. grpclib's own check is an assert, which the images remove."""
+    receive = stream.recv_data
+
+    async def recv_data(size: int) -> bytes:
+        data: bytes = await receive(size)
+        if stream.data_received and len(data) < size:
+            raise EOFError
+        return data
+
+    stream.recv_data = recv_data
 
 
 async def _bind_context(event: RecvRequest) -> None:
