@@ -10,7 +10,7 @@ from collections.abc import Coroutine, Mapping
 from functools import partial
 from typing import Any, NoReturn
 
-# `connect` needs it. With the import done in the supervisor, a killed process restarts four times as fast.
+# `connect` needs it. The import is faster here, because the supervisor has paused garbage collection.
 import kubernetes_asyncio.config  # noqa: F401
 
 from vgpu_daemon import logs, memory, run

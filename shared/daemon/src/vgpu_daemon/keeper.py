@@ -5,8 +5,8 @@ service already, so a restart is only a fork. It does nothing else, and shares i
 service through it.
 
 The service still copies each shared page that it writes to, and Python writes to an object whenever it uses it. A package whose
-restart delays no pod saves those copies with `IMPORT_AFTER_FORK = True` in its `__init__`. So this module imports asyncio and
-libraries only together with the service.
+clients can wait for its imports saves those copies with `IMPORT_AFTER_FORK = True` in its `__init__`. So this module imports
+asyncio and libraries only together with the service.
 
 When the service exits by itself, the supervisor exits too. The cause may be a directory that was replaced on the host, and only a
 new container mounts the new one.
