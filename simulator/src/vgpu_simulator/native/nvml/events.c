@@ -227,7 +227,8 @@ static int watch_source(void)
 static void wait_for_change(int watch, unsigned timeout_ms)
 {
     char changes[4096];
-    int longest_ms = timeout_ms < LOOK_MS ? (int)timeout_ms : LOOK_MS;
+    /* A benchmark of idle CPU time relies on inotify alone, because the real driver does not poll. */
+    int longest_ms = timeout_ms < LOOK_MS || getenv("VGPU_MOCK_NVML_NO_POLL") != NULL ? (int)timeout_ms : LOOK_MS;
     if (poll(&(struct pollfd){.fd = watch, .events = POLLIN}, 1, longest_ms) > 0)
         while (read(watch, changes, sizeof changes) > 0)
             ;
