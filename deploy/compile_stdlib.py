@@ -1,7 +1,8 @@
 """Compiles the standard library of a base image: compile_stdlib.py ROOT_OF_THE_IMAGE OUTPUT_FOLDER
 
 Docker Hub's Python images have no byte code, and our containers cannot write any. Each service would compile about 200 modules at
-each start, and keep the fragmented heap. This runs on the builder's architecture, with the same version of Python.
+each start, and keep the fragmented heap. This runs on the builder's architecture, with the same version of Python and
+the services' optimization level.
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 # Installs a lock file's packages for the architecture of the image that is being built: pip_install.sh FOLDER LOCK
 # It runs on the builder's architecture, so a release needs no emulation. Docker sets BUILDARCH and TARGETARCH.
 set -eu
-set -- --target "$1" --requirement "$2"
+# Not PIP_NO_COMPILE=1, with which pip does compile.
+set -- --no-compile --target "$1" --requirement "$2"
 if [ "$TARGETARCH" != "$BUILDARCH" ]; then
   case $TARGETARCH in
     amd64) machine=x86_64 ;;

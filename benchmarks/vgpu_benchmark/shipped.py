@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from vgpu_testkit.zygote.interpreter import SERVICE_OPTIONS
+
 
 def shipped_environment(folder: Path) -> dict[str, str]:
     """The variables with which a process has what it has in an image. Puts a file into `folder`, which must not exist yet.
@@ -13,4 +15,4 @@ def shipped_environment(folder: Path) -> dict[str, str]:
     """
     folder.mkdir()
     (folder / "rich.py").write_text('raise ImportError("the images have no rich")\n')
-    return {"PYTHONPATH": str(folder), "MALLOC_ARENA_MAX": "2"}
+    return {"PYTHONPATH": str(folder), "MALLOC_ARENA_MAX": "2", **SERVICE_OPTIONS}

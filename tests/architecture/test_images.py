@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
+
+from vgpu_testkit.zygote.interpreter import SERVICE_OPTIONS
 
 ROOT = Path(__file__).parents[2]
 LOCKS = ("services/requirements.lock", "services/dra-plugin/requirements.lock")
@@ -17,7 +21,7 @@ def _entries(name: str) -> dict[str, str]:
     return {entry.partition("==")[0]: entry for entry in entries}
 
 
-@pytest.mark.parametrize("name", [*LOCKS, "services/webhook/requirements.lock"])
+@pytest.mark.parametrize("name", [*LOCKS, "services/webhook/requirements.lock", "tools/kubectl-vgpu/requirements.lock"])
 def test_the_images_have_the_versions_that_the_tests_ran_with(name: str) -> None:
     assert _entries(name).items() <= _entries("requirements.lock").items()
 
@@ -27,3 +31,31 @@ def test_only_dra_plugin_has_a_client_of_the_api_server_and_of_the_driver() -> N
 
     assert {"aiohttp", "certifi", "kubernetes-asyncio", "nvidia-ml-py", "pyyaml", "urllib3"} <= own
     assert common & (own | {"pytest", "mypy", "ruff", "grpcio-tools", "hatchling"}) == set()
+
+
+def test_webhook_adds_only_what_its_lower_layers_lack() -> None:
+    assert set(_entries("services/webhook/requirements.lock")) == {"cel-expr-python", "cffi", "cryptography", "pycparser"}
+
+
+def test_process_tests_have_the_optimization_level_of_the_images() -> None:
+    levels = re.findall(r"^ENV .*PYTHONOPTIMIZE=(\d)", (ROOT / "Dockerfile").read_text(), re.MULTILINE)
+
+    assert levels == [SERVICE_OPTIONS["PYTHONOPTIMIZE"]] == ["2"]
+
+
+def test_isolated_child_of_a_service_keeps_its_optimization_level() -> None:
+    start = "import os, sys; from vgpu_daemon.kernel.own_process import *; os.execv(sys.executable, interpreter() + sys.argv[1:])"
+    command = [sys.executable, "-OO", "-c", start, "-ISc", "import sys; print(sys.flags.optimize)"]
+
+    assert subprocess.check_output(command, text=True) == "2\n"
+
+
+def test_no_service_needs_docstrings_or_the_effect_of_an_assert() -> None:
+    """The images remove both. An assert may only narrow a type. The Kubernetes client's `watch` parses docstrings."""
+    needs = re.compile(
+        r"__doc__|getdoc|kubernetes_asyncio.*\bwatch\b|^ *assert (?!isinstance\(|[\w.]+ is not None)", re.MULTILINE
+    )
+    sources = [path for part in ("services/*", "shared/*", "tools/selftest-probe") for path in ROOT.glob(f"{part}/src/**/*.py")]
+
+    assert len(sources) > 100
+    assert [path for path in sources if needs.search(path.read_text())] == []

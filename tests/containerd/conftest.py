@@ -24,6 +24,7 @@ from vgpu_testkit.host.tmpfs import mounted_tmpfs
 from vgpu_testkit.node import ways
 from vgpu_testkit.zygote import timers
 from vgpu_testkit.zygote.daemon import forked_stack
+from vgpu_testkit.zygote.interpreter import SERVICE_OPTIONS
 
 _HERE = Path(__file__).parent
 _TIMERS = {timers.PID_REFRESH: timers.NEVER_S, timers.POD_RESOURCES_DEADLINE: timers.NEVER_S}
@@ -101,6 +102,8 @@ def services(containerd_process: RuntimeProcess, images: None, native: Path, req
     node = replace(build_node(root / "n", native=native), cdi_dir=containerd_process.cdi_dir)
     (root / "claims").mkdir()
     stack = make_stack(node, StackPaths(claims=root / "claims", nri_socket=containerd_process.nri_socket))
+    for daemon in stack.daemons:
+        daemon.environment |= SERVICE_OPTIONS
     if not getattr(request.module, "EXECUTED", False):
         stack = forked_stack(stack, native=native, timers=_TIMERS)
     try:

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import json
+import tarfile
+from collections import Counter
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
@@ -97,3 +101,29 @@ def test_an_image_has_byte_code_for_the_standard_library(docker: Callable[..., s
     )
 
     assert shown == "checked\n"
+
+
+# Prints the optimization level, and how many byte code files are missing for it or are for another level.
+LEVEL = """
+import importlib.util, pathlib, sys
+root = pathlib.Path("/opt/vgpu")
+print(sys.flags.optimize, len({*map(importlib.util.cache_from_source, root.rglob("*.py"))} ^ {*map(str, root.rglob("*.pyc"))}))
+"""
+
+
+def test_images_have_byte_code_for_their_optimization_level(docker: Callable[..., str]) -> None:
+    command = ("run", "--rm", "--network", "none", "--entrypoint", "python")
+
+    shown = [docker(*command, f"vgpu-{name}:{__version__}", "-c", LEVEL) for name in ("dra-plugin", "webhook", "kubectl")]
+
+    assert shown == ["2 0\n", "2 0\n", "0 0\n"]
+
+
+def test_kubernetes_client_and_cel_are_each_in_one_layer_of_all_images() -> None:
+    names: Counter[str] = Counter()
+    with tarfile.open(Path(__file__).parents[2] / "build/images/images.tar") as archive:
+        for path in {path for image in json.load(archive.extractfile("manifest.json")) for path in image["Layers"]}:
+            with tarfile.open(fileobj=archive.extractfile(path)) as layer:
+                names.update(layer.getnames())
+
+    assert (names["opt/vgpu/kubernetes_asyncio"], names["opt/vgpu/cel_expr_python"]) == (1, 1)

@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from vgpu_simulator.polling import PATIENCE_S
+from vgpu_testkit.zygote.interpreter import SERVICE_OPTIONS
 from vgpu_testkit.zygote.zygote import Start, Zygote, ZygoteProcess
 
 
@@ -25,7 +26,7 @@ class ForkedService:
 
     def __init__(self, module: str, *arguments: str) -> None:
         order = Start(entry=f"{module}:main", log=Path(os.devnull), arguments=arguments, environment=os.environ)
-        self._process = _zygote((module,)).start(order)
+        self._process = _zygote((module,), **SERVICE_OPTIONS).start(order)
         self.pid = self._process.pid
 
     @property
@@ -64,8 +65,8 @@ def start(code: str, *arguments: str, stdio: Path, preload: tuple[str, ...], env
 
 
 @functools.cache
-def _zygote(modules: tuple[str, ...]) -> Zygote:
-    zygote = Zygote((__name__, *modules)).__enter__()
+def _zygote(modules: tuple[str, ...], **environment: str) -> Zygote:
+    zygote = Zygote((__name__, *modules), environment=environment).__enter__()
     atexit.register(zygote.__exit__, None, None, None)
     return zygote
 

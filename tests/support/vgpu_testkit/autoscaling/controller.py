@@ -18,6 +18,7 @@ from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.logs.watched import watch_process
+from vgpu_testkit.zygote.interpreter import SERVICE_OPTIONS
 
 OWN_PODS = f"/api/v1/namespaces/{account.NAMESPACE}/pods"
 USER = f"system:serviceaccount:{account.NAMESPACE}:vgpu-controller"
@@ -76,7 +77,7 @@ def running_controller(cluster: Cluster, *arguments: str, timers: Mapping[str, f
     spec = {"schedulerName": "none", "serviceAccountName": "vgpu-controller", "containers": [{"name": "main", "image": "none"}]}
     api.create(OWN_PODS, {"metadata": {"name": name}, "spec": spec})
     api.delete(f"/apis/coordination.k8s.io/v1/namespaces/{account.NAMESPACE}/leases/vgpu-controller")
-    environment = {**os.environ, "KUBECONFIG": str(kubeconfig(cluster, folder))}
+    environment = {**os.environ, **SERVICE_OPTIONS, "KUBECONFIG": str(kubeconfig(cluster, folder))}
     command = ["unshare", "--uts", sys.executable, "-c", _PROGRAM, name, json.dumps(dict(timers))]
     watch_process("controller", folder / "log")
     with (folder / "log").open("ab") as log:

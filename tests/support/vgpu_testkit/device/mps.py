@@ -25,6 +25,7 @@ from vgpu_simulator.polling import until
 from vgpu_simulator.runtime.proc import _read_member
 from vgpu_state.ids import GpuUuid
 from vgpu_testkit.logs.watched import watch_process
+from vgpu_testkit.zygote.interpreter import SERVICE_OPTIONS
 
 H100 = [GpuUuid(f"GPU-5e5a3bb1-7d0c-4d58-9c1a-00000000000{index}") for index in range(8)]
 """The GPUs of the fixture `h100x8`."""
@@ -146,7 +147,8 @@ class MpsPod:
         self._log.unlink(missing_ok=True)
         watch_process("mps", self._log)
         with self._log.open("wb") as log:
-            self._process = subprocess.Popen([*enter, sys.executable, "-c", self._PROGRAM, *options], stdout=log, stderr=log)
+            command = [*enter, sys.executable, "-c", self._PROGRAM, *options]
+            self._process = subprocess.Popen(command, env=os.environ | SERVICE_OPTIONS, stdout=log, stderr=log)
 
     @contextmanager
     def paused(self) -> Iterator[None]:

@@ -33,6 +33,7 @@ from vgpu_simulator.polling import wait_until
 from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.scheduling import claim_for, published
 from vgpu_testkit.logs.watched import watch_process
+from vgpu_testkit.zygote.interpreter import SERVICE_OPTIONS
 
 DRA = "/apis/resource.k8s.io/v1"
 PLAIN = "nvidia.com/gpu"
@@ -94,7 +95,7 @@ class Rig:
         """Runs Python as the controller's account."""
         watch_process("controller", self.log)
         variables = {"KUBECONFIG": str(self.plane.kubeconfig("controller")), "VGPU_RUN_DIR": str(self.plane.root)}
-        variables |= {"VGPU_PREEMPTION": "true", "VGPU_HTTP_LISTEN": self.http}
+        variables |= {"VGPU_PREEMPTION": "true", "VGPU_HTTP_LISTEN": self.http, **SERVICE_OPTIONS}
         with self.log.open("ab") as output:
             return subprocess.Popen([sys.executable, *python_arguments], env=os.environ | variables, stdout=output, stderr=output)
 

@@ -17,6 +17,7 @@ from vgpu_simulator import polling
 from vgpu_simulator.node.daemons import Daemon, Stack
 from vgpu_testkit.logs.watched import watch_process
 from vgpu_testkit.zygote import service
+from vgpu_testkit.zygote.interpreter import SERVICE_OPTIONS
 from vgpu_testkit.zygote.timers import DEFAULTS
 from vgpu_testkit.zygote.zygote import Start, Zygote, ZygoteProcess
 
@@ -35,6 +36,7 @@ class ForkedDaemon(Daemon):
 
     def start(self) -> None:
         if self.module not in _SERVICES:
+            self.environment = self.environment | SERVICE_OPTIONS
             super().start()
             return
         assert self.process is None or self.process.poll() is not None, f"{self.name} runs already"
@@ -82,7 +84,7 @@ def _zygote(native: Path) -> Zygote:
     lifetime = ExitStack()
     atexit.register(lifetime.close)
     environment = {"LD_PRELOAD": str(native / "libcrash_point.so"), "TEST_LIBRARY": str(native / "libvgpu-control.so")}
-    return lifetime.enter_context(Zygote(modules, environment=environment))
+    return lifetime.enter_context(Zygote(modules, environment=environment | SERVICE_OPTIONS))
 
 
 class _Forked:

@@ -17,4 +17,5 @@ for name in ("kubernetes_asyncio.config", "kubernetes_asyncio.config.kube_config
 for message in betterproto.Message.__subclasses__():
     message()  # betterproto resolves the type hints of a class for its first instance
 # The verdict is cached by content, so a service still probes any other library.
-assert library_set._VERDICTS.fault_of(Path(os.environ["TEST_LIBRARY"])) is None
+if fault := library_set._VERDICTS.fault_of(Path(os.environ["TEST_LIBRARY"])):
+    sys.exit(fault)

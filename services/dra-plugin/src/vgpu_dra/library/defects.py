@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 import subprocess
-import sys
 from dataclasses import dataclass, replace
 
+from vgpu_daemon.kernel import own_process
 from vgpu_dra.library import probe
 from vgpu_state.container_abi import CONTROL_ENV
 from vgpu_state.files.vgpu_config import encode_limits
@@ -84,7 +84,7 @@ def _run_checks(library: bytes, timeout_s: float) -> subprocess.CompletedProcess
         files = (library_fd, limits_fd, oversubscribed_fd)
         arguments = (timeout_s, *files, probe.UUID, probe.LIMIT_BYTES, throttled_fd)
         return subprocess.run(
-            [sys.executable, "-PSB", "-m", "vgpu_dra.library.defect_checks", *map(str, arguments)],
+            [*own_process.interpreter(), "-PSB", "-m", "vgpu_dra.library.defect_checks", *map(str, arguments)],
             env=env,
             pass_fds=(*files, throttled_fd),
             stdin=subprocess.DEVNULL,

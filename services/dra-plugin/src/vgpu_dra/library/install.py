@@ -23,7 +23,10 @@ _MODE = 0o755
 
 def main() -> None:
     """The command of the container `install` in components/library-set."""
-    parser = argparse.ArgumentParser(prog="python -m vgpu_dra.library.install", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="python -m vgpu_dra.library.install",
+        description="Installs the enforcement library's three files on a node. It replaces none unless all are valid.",
+    )
     parser.add_argument("source", type=PurePosixPath, help="a copy of /installed from vgpu-manager's image")
     parser.add_argument("manager_dir", type=PurePosixPath, help="the node's /etc/vgpu-manager")
     arguments = parser.parse_args()

@@ -7,7 +7,6 @@ import platform
 import re
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,7 +14,7 @@ from pathlib import Path
 import vgpu_daemon
 import vgpu_dra
 import vgpu_state
-from vgpu_daemon.kernel import syscalls
+from vgpu_daemon.kernel import own_process, syscalls
 from vgpu_state.container_abi import CONTROL_ENV, CompatibilityMode
 from vgpu_state.files.library import validate_elf, validate_library
 from vgpu_state.files.vgpu_config import Limits, Slot, encode_limits
@@ -63,7 +62,7 @@ def _run_child(library: bytes, timeout_s: float) -> subprocess.CompletedProcess[
     with read_only_file(library) as library_fd, read_only_file(encode_limits(LIMITS)) as limits_fd:
         arguments = (_CHILD, timeout_s, library_fd, limits_fd, UUID, LIMIT_BYTES // 2, LIMIT_BYTES + (1 << 20))
         return subprocess.run(
-            [sys.executable, "-PSB", *map(str, arguments)],
+            [*own_process.interpreter(), "-PSB", *map(str, arguments)],
             env=env,
             pass_fds=(library_fd, limits_fd),
             stdin=subprocess.DEVNULL,

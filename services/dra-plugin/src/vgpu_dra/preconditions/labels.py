@@ -5,13 +5,12 @@ from __future__ import annotations
 import mmap
 import os
 import subprocess
-import sys
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
 from pathlib import Path, PurePath
 
-from vgpu_daemon.kernel import selinux
+from vgpu_daemon.kernel import own_process, selinux
 from vgpu_daemon.kernel.checked_read import read_for_check
 from vgpu_daemon.kernel.child_process import run_with_timeout
 from vgpu_daemon.kernel.procfs import Procfs
@@ -154,7 +153,7 @@ class TenantLabels:
         """The exit status of `selinux_child`, or why there is none. A container's /sys/fs/selinux is empty or masked."""
         files = [f"{protection}:{path}" for path, protection in protections.items()]
         tenant = str(policy.tenant_context(own))
-        command = [sys.executable, "-ISB", selinux_child.__file__, str(self._attribute_file), tenant, *files]
+        command = [*own_process.interpreter(), "-ISB", selinux_child.__file__, str(self._attribute_file), tenant, *files]
         try:
             env = {"LD_LIBRARY_PATH": os.environ.get("LD_LIBRARY_PATH", "")}  # the interpreter may need it
             return run_with_timeout(command, env=env, timeout_s=_PROBE_S).returncode

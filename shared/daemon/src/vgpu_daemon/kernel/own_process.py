@@ -1,4 +1,4 @@
-"""Sets kernel attributes of this process, and exits it. The supervisor uses it, so it imports no asyncio and no library."""
+"""This process's interpreter, kernel attributes and exit. The supervisor uses it, so it imports no asyncio and no library."""
 
 from __future__ import annotations
 
@@ -9,6 +9,11 @@ import sys
 from typing import NoReturn
 
 _PR_SET_PDEATHSIG, _PR_SET_DUMPABLE = 1, 4  # include/uapi/linux/prctl.h
+
+
+def interpreter() -> list[str]:
+    """Returns the command that starts Python at this process's optimization level. The images have byte code for no other."""
+    return [sys.executable, *["-O"] * sys.flags.optimize]
 
 
 def make_non_dumpable() -> None:

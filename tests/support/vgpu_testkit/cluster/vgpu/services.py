@@ -26,6 +26,7 @@ from vgpu_simulator.node.daemons import Daemon, Stack, StackPaths, make_stack
 from vgpu_simulator.polling import NotSettled, wait_until
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.containerd import vgpu_node
+from vgpu_testkit.zygote.interpreter import SERVICE_OPTIONS
 
 SLICES = f"{account.RESOURCES}/resourceslices"
 
@@ -189,6 +190,7 @@ def installed(cluster: Cluster, native: Path) -> Iterator[VgpuCluster]:
         stack = make_stack(node, paths, options=options)
         try:
             for daemon in stack.daemons:
+                daemon.environment |= SERVICE_OPTIONS
                 daemon.start()
             running = VgpuCluster(cluster=cluster, stack=stack)
             running.settle()

@@ -26,6 +26,7 @@ from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, claim_spec, request
 from vgpu_testkit.logs.watched import watch_process
+from vgpu_testkit.zygote.interpreter import SERVICE_OPTIONS
 
 _COMPONENTS = Path(__file__).parents[5] / "deploy/kustomize/components"
 _MANIFESTS = tuple(
@@ -177,7 +178,7 @@ def _running(
     with log.open("ab") as output:
         process = subprocess.Popen(
             [*cluster.command_prefix, sys.executable, *program, *options, *arguments],
-            env={**os.environ, "KUBECONFIG": str(cluster.inner_kubeconfig)},
+            env={**os.environ, **SERVICE_OPTIONS, "KUBECONFIG": str(cluster.inner_kubeconfig)},
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=subprocess.STDOUT,
