@@ -124,6 +124,8 @@ proto-check: $(READY)  ## fails when the generated messages are stale
 
 COMPILE := uv pip compile --generate-hashes --no-annotate --no-header --no-emit-index-url --no-emit-find-links \
   --universal --python-version 3.11 --quiet
+# Omits the packages that an image's lower layers have, from the lock files in these folders.
+WITHOUT = $$(sed -n 's/^\([^ =]*\)==.*/--no-emit-package \1/p' $(1:%=%/requirements.lock))
 # The images get the versions that the tests ran with. A lock of dra-plugin's own has what the other services do not need.
 lock:  ## regenerates the lock files from pyproject.toml (needs uv)
 	$(COMPILE) --group dev -o requirements.lock
@@ -133,10 +135,8 @@ lock:  ## regenerates the lock files from pyproject.toml (needs uv)
 	  --no-emit-package nvidia-cuda-crt --no-emit-package nvidia-nvvm  # ptxas runs without the rest of the compiler
 	$(COMPILE) --group services -c requirements.lock -o services/requirements.lock
 	$(COMPILE) --group kubectl -c requirements.lock -o tools/kubectl-vgpu/requirements.lock
-	for service in dra-plugin webhook; do \
-	  $(COMPILE) --group $$service -c requirements.lock -o services/$$service/requirements.lock \
-	    $$(sed -n 's/^\([^ =]*\)==.*/--no-emit-package \1/p' services/requirements.lock) || exit 1; \
-	done
+	$(COMPILE) --group dra-plugin -c requirements.lock -o services/dra-plugin/requirements.lock $(call WITHOUT,services)
+	$(COMPILE) --group webhook -c requirements.lock -o services/webhook/requirements.lock $(call WITHOUT,services services/dra-plugin)
 
 clean:  ## removes the virtual environment and everything that was built
 	rm -rf $(VENV) build dist demo.json
