@@ -9,6 +9,9 @@ from contextlib import suppress
 from vgpu_simulator.host import cgroup_trees
 
 _EMPTY_WITHIN_S = 10.0
+# On cgroup v2, kubelet exits unless its cgroup has each of these that the machine has. systemd enables only those that it uses.
+# Source: pkg/kubelet/cm/cgroup_v2_manager_linux.go, Validate.
+_CONTROLLERS = ("cpu", "cpuset", "hugetlb", "memory", "pids")
 
 
 def make(name: str) -> None:
@@ -16,6 +19,9 @@ def make(name: str) -> None:
     for root in cgroup_trees.roots():
         cgroup = root / name
         cgroup.mkdir(exist_ok=True)
+        if cgroup_trees.is_v2():
+            available = (root / "cgroup.controllers").read_text().split()
+            (root / "cgroup.subtree_control").write_text(" ".join(f"+{kind}" for kind in available if kind in _CONTROLLERS))
         # cpuset of cgroup v1 lets nothing in until it has both, and gives them to no child by itself.
         for setting in ("cpuset.cpus", "cpuset.mems"):
             if (cgroup / setting).exists() and (root / setting).exists() and not (cgroup / setting).read_text().strip():

@@ -17,9 +17,14 @@ _ROOT = Path("/sys/fs/cgroup")
 _POLL_S = 0.02
 
 
+def is_v2() -> bool:
+    """Returns whether the machine has cgroup v2 alone, and neither v1 nor hybrid cgroups."""
+    return (_ROOT / "cgroup.controllers").exists()
+
+
 def roots() -> list[Path]:
     """The root of each cgroup tree: one with cgroup v2, one per controller with v1 or hybrid."""
-    if (_ROOT / "cgroup.controllers").exists():
+    if is_v2():
         return [_ROOT]
     return [child for child in _ROOT.iterdir() if child.is_dir() and not child.is_symlink()]
 
