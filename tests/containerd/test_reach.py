@@ -25,6 +25,7 @@ from pathlib import Path
 import pytest
 
 from vgpu_simulator.containerd.daemon import find_containerds
+from vgpu_simulator.host import cgroup_trees
 
 _SUPPORT = Path(__file__).parents[1] / "support"
 # The first process inside is the node's first one, as on a real node. All others end with it.
@@ -118,8 +119,9 @@ REGISTRY: Table = {
 }
 
 TABLES = {"dra-plugin": DRA_PLUGIN, "nri-plugin": NRI_PLUGIN, "registry": REGISTRY}
+_WITH_SUBMOUNTS = ("/dev",) if cgroup_trees.is_v2() else ("/dev", "/sys/fs/cgroup")
 ON_CONTAINERD_1_7: Mapping[str, Table] = {
-    "dra-plugin": {_OLD_RUNTIME: ("write what is mounted below /dev", "write what is mounted below /sys/fs/cgroup")}
+    "dra-plugin": {_OLD_RUNTIME: tuple(f"write what is mounted below {place}" for place in _WITH_SUBMOUNTS)}
 }
 
 
@@ -149,7 +151,15 @@ def test_container_reaches_what_its_task_needs_and_nothing_else(
 ) -> None:
     tables = [TABLES[container], ON_CONTAINERD_1_7.get(container, {}) if release == "1.7" else {}]
     expected = {line for table in tables for lines in table.values() for line in lines}
+    if container == "dra-plugin" and _has_writable_mount_below_usr():
+        # This volume follows the host's mounts, so Kubernetes does not allow recursiveReadOnly for it.
+        expected.add("write what is mounted below /driver-root/usr")
     found = set(reached[container])
 
     differences = [f"more: {line}" for line in sorted(found - expected)] + [f"less: {line}" for line in sorted(expected - found)]
     assert not differences, "\n".join(differences)
+
+
+def _has_writable_mount_below_usr() -> bool:
+    points = (line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines())
+    return any(point.startswith("/usr/") and os.access(point, os.W_OK) for point in points)
