@@ -13,7 +13,7 @@ SYFT := build/syft
 REQUIRE := @sh tests/check_requirements.sh
 
 .DEFAULT_GOAL := help
-.PHONY: help check has-compiler has-docker has-git has-helm one-node validator-image venv native demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu budget-latency resize-time packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release pin-library check-library image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
+.PHONY: help check has-compiler has-docker has-git has-helm one-node validator-image venv native demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-runner test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu budget-latency resize-time packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release pin-library check-library image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
 
 ##@ Try it
 
@@ -208,6 +208,9 @@ test-kueue: $(READY) native kueue  ## the Kueue and Ray recipes with the real Ku
 
 test-autoscalers: $(READY) autoscalers  ## the manual's pools with the real Karpenter and Cluster Autoscaler on a cluster (root, after `make containerd cluster`)
 	$(BIN)/python -m pytest -n 2 --dist loadfile -m autoscalers tests/autoscalers
+
+test-runner: image-archives  ## some containerd and cluster tests on cgroup v2, in the container of GitHub's workflow (root, after `make containerd nvidia cluster`)
+	bash tests/runner/cgroup_v2.sh bash tests/runner/run.sh bash tests/runner/sample.sh
 
 # A guest uses one core, so they run side by side. Each prints its output when it has finished.
 test-vm: $(READY) native containerd crio vm  ## shares on cgroup v2 with systemd in QEMU: with AppArmor, and with SELinux enforcing (root)

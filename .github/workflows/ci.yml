@@ -50,7 +50,7 @@ jobs:
             ~/.cache/pip
             ~/.cache/vgpu-*
             !~/.cache/vgpu-nvidia
-            !~/.cache/vgpu-docker
+            !~/.cache/vgpu-docker*
           key: ${{ matrix.steps }}-${{ hashFiles('**/requirements.lock', 'tests/*/*.mod', 'tests/*/*.sh') }}
           restore-keys: ${{ matrix.steps }}-
       # Go's caches would take 6 of the runner's 14 GB of disk.
@@ -66,7 +66,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [autoscalers, kueue, vm]
+        steps: [autoscalers, kueue, runner, vm]
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container: *debian

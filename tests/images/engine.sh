@@ -15,14 +15,14 @@
 install_engine() { # FOLDER
   install_packages runc
   [ ! -d "$1" ] || return 0
-  unpack_packages trixie "$1.new" docker.io docker-cli docker-buildx docker-compose containerd
+  unpack_packages trixie "$1.new" docker.io docker-cli docker-buildx docker-compose containerd tini
   mv "$1.new" "$1"
 }
 
-start_engine() {
+start_engine() { # [NAME OF THE CACHE FOLDER]
   require_debian
   local cache
-  cache=$(cache_folder vgpu-docker)
+  cache=$(cache_folder "${1:-vgpu-docker}")
   # The engine inherits the lock, and holds it until it has ended.
   exec 9>"$cache/.lock"
   flock --nonblock 9 || { echo "waiting for another engine in $cache" >&2 && flock 9; }
