@@ -47,3 +47,15 @@ def test_registry_has_its_own_user_unless_only_root_can_read_its_code(home, nati
     registry.start()
 
     assert (registry.process.wait(), registry.log_tail()) == (0, uid)
+
+
+@pytest.mark.privileged
+def test_home_directory_is_not_opened_for_a_node_below_it(home, native, monkeypatch):
+    (private := home / "root").mkdir(mode=0o700)
+    monkeypatch.setenv("HOME", str(private))
+    paths = daemons.StackPaths(claims=private / "claims", nri_socket=private / "nri.sock")
+    registry = daemons.make_stack(build_node(private / "node", native=native), paths).registry
+
+    registry.start()
+
+    assert (registry.process.wait(), registry.log_tail(), private.stat().st_mode & 0o777) == (0, "0", 0o700)

@@ -265,9 +265,11 @@ def make_stack(node: Node, paths: StackPaths, *, options: Mapping[str, str] | No
         )
 
     registry = daemon("registry", "vgpu_registry", "registry/registry.sock")
-    if os.geteuid() == 0 and _can_run_as_registrys_user():
+    needed = (node.root, paths.proc_root, paths.cgroup_root)
+    is_in_home = any(path.resolve().is_relative_to(Path.home()) for path in needed)  # which must not be opened to other users
+    if os.geteuid() == 0 and not is_in_home and _can_run_as_registrys_user():
         registry.program = _AS_REGISTRYS_USER
-        for path in (node.root, paths.proc_root, paths.cgroup_root):
+        for path in needed:
             _let_others_pass(path)
     return Stack(
         node=node,
