@@ -24,7 +24,7 @@ from vgpu_state.ids import ClaimUid, RuntimeId
 from vgpu_testkit.dra.bench import half_a_gpu
 from vgpu_testkit.dra.extensions import UNPRIVILEGED_STATUS, extension
 from vgpu_testkit.dra.tree import DraTree
-from vgpu_testkit.dra.values import CLAIM_UID, FACTS, GIB, PARTITION, POD, RUNTIME_ID, gpu_node
+from vgpu_testkit.dra.values import CLAIM_UID, FACTS, GIB, PARTITION, POD, RUNTIME_ID, SESSION, gpu_node
 from vgpu_testkit.node import cdi_specs
 
 OWN = half_a_gpu()  # 8Gi and 50 cores of GPU 5
@@ -94,7 +94,11 @@ class Scene:
         return {gate.name: mode for gate in (self.file.parents[1] / "gates").iterdir() if (mode := gate.stat().st_mode & 0o777)}
 
     def has_drifted(self) -> bool:
-        return self.node.synchronization.has_drifted(ListedContainer(runtime_id=self.facts.runtime_id, pid=41, facts=self.facts))
+        listed = ListedContainer(runtime_id=self.facts.runtime_id, pid=0, facts=self.facts)
+        result = self.node.synchronization.synchronize(SESSION, [listed])
+        assert not result.unchecked
+        assert self.node.ledger.find(listed.runtime_id)
+        return bool(result.drifted)
 
 
 def after_each_write(monkeypatch: pytest.MonkeyPatch, observe: Callable[[], object]) -> list[object]:

@@ -12,7 +12,7 @@ from vgpu_daemon.kernel.procfs import Procfs
 from vgpu_dra.partitions.claim_users import ClaimUsers
 from vgpu_dra.partitions.driver_limits.cgroups import DriverLimits
 from vgpu_dra.partitions.node import Node
-from vgpu_dra.partitions.policy import assigners, holding, share_edits, start_check
+from vgpu_dra.partitions.policy import assigners, holding, pid_list, share_edits, start_check
 from vgpu_dra.partitions.policy.assigner import GrantedShares, PartitionLocation
 from vgpu_dra.partitions.policy.create_check import ContainerFacts
 from vgpu_dra.partitions.policy.holding import ClaimHolders, CreateBinding
@@ -213,7 +213,7 @@ class PartitionHolders:
         self.driver_limits.limit_at_start(
             HeldPartition(uid=uid, name=name, binding=started, further=known.further if known else ())
         )
-        first = self.pids_of((pid, *self.processes_of(started)[: pids.MAX_PIDS // 2 - 1]))
+        first = self.pids_of((pid, *self.processes_of(started))[: pid_list.max_processes(has_own_pids=True)])
         # The PIDs are written first, because readers expect a non-empty list once the binding is marked as started.
         self._files.write_pids(uid, name, pids.encode_pids(first))
         if started != self._ledger.bindings(uid).get(name):

@@ -6,7 +6,8 @@ A container that cannot be compared counts neither as correct nor as wrong, and 
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 
 import structlog
@@ -24,7 +25,7 @@ from vgpu_state.claims import HolderState
 from vgpu_state.errors import NotReady, VgpuError
 from vgpu_state.files import vgpu_config
 from vgpu_state.files.vgpu_config import Limits, LimitsUnusable
-from vgpu_state.ids import ClaimUid, RuntimeId
+from vgpu_state.ids import ClaimUid, GpuUuid, RuntimeId
 
 _log = structlog.get_logger()
 
@@ -69,18 +70,22 @@ class Synchronization:
         self.partitions.note_synchronized(session)
         # A container may have exited since the runtime listed it.
         living = [listed for listed in replayed if listed.pid == 0 or self._holders.has_process(listed.runtime_id, listed.pid)]
-        unbound, drifted, unchecked = [], [], []
+        unchecked: list[RuntimeId] = []
+        unbound, drifted, bound = [], [], []
         for listed in sorted(living, key=lambda listed: listed.pid == 0):  # running containers get their partitions first
-            try:
+            with _unchecked_on_error(listed, unchecked):
                 self._check_not_quarantined(listed)
                 if self._ledger.find(listed.runtime_id) is None and not self._try_adopt(listed, session):
                     if listed.pid:  # one that has not started cannot start without a binding
                         unbound.append(listed.runtime_id)
-                elif not self._record_missed_start(listed) or self._limits_differ(listed):
+                elif self._record_missed_start(listed):
+                    bound.append(listed)
+                else:
                     drifted.append(listed.runtime_id)
-            except VgpuError as exc:
-                unchecked.append(listed.runtime_id)
-                _log.warning("limits not checked", container_id=listed.runtime_id, reason=str(exc))
+        for listed in bound:  # afterwards, because processes wait to register until their start is recorded
+            with _unchecked_on_error(listed, unchecked):
+                if self._limits_differ(listed):
+                    drifted.append(listed.runtime_id)
         self._has_unchecked, self._compared_gpus = bool(unchecked), gpus
         return SynchronizeResult(
             unbound=tuple(sorted(unbound)),
@@ -90,7 +95,7 @@ class Synchronization:
         )
 
     def has_drifted(self, container: ListedContainer) -> bool:
-        """Whether the container's limits file is known to differ from its grants and extensions, or the grants are malformed."""
+        """Deprecated: use `synchronize`, which also distinguishes unchecked containers from correct ones."""
         try:
             return self._limits_differ(container)
         except VgpuError:
@@ -187,10 +192,19 @@ class Synchronization:
         if not self._ledger.extensions_of(held.uid) and content in expected:
             return False
         for index, slot in found.slots.items():
-            if vgpu_config.was_rewritten(content, index) and all(gpu.uuid != slot.uuid for gpu in inventory.gpus):
+            if vgpu_config.was_rewritten(content, index) and inventory.by_uuid(GpuUuid(slot.uuid)) is None:
                 raise NotReady(f"the attached GPU {slot.uuid} is not known")
         with self._ledger.claim(held.uid):  # a resize may be in progress
             return not any(self.partitions.limits.matches(held, created) for created in expected)
+
+
+@contextmanager
+def _unchecked_on_error(container: ListedContainer, unchecked: list[RuntimeId]) -> Iterator[None]:
+    try:
+        yield
+    except VgpuError as exc:
+        unchecked.append(container.runtime_id)
+        _log.warning("limits not checked", container_id=container.runtime_id, reason=str(exc))
 
 
 def _equivalent_files(limits: Limits, *, found: Limits) -> tuple[bytes, bytes]:
