@@ -6,8 +6,10 @@ import asyncio
 import fcntl
 import os
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
+from vgpu_daemon import backoff
 from vgpu_daemon.kernel import inotify
 from vgpu_daemon.run import StartFailed
 from vgpu_daemon.waiting import is_set_within
@@ -65,12 +67,12 @@ def _try_lock(fd: int) -> bool:
 
 async def _wait_for_lock(fd: int, path: Path) -> None:
     """Takes the lock once it is free. A blocking flock on a thread would be shorter, but cannot be cancelled."""
-    closed, pause_s = asyncio.Event(), _FIRST_PAUSE_S
+    new_pauses = partial(backoff.delays_s, first_s=_FIRST_PAUSE_S, longest_s=_LONGEST_PAUSE_S)
+    closed, pauses_s = asyncio.Event(), new_pauses()
     with inotify.watching(inotify.IN_CLOSE, on_event=closed.set) as watch:
         is_watching = watch(path)
         while not _try_lock(fd):
-            if await is_set_within(closed, pause_s if is_watching else _RETRY_S):
+            if await is_set_within(closed, next(pauses_s) if is_watching else _RETRY_S):
                 closed.clear()
-                pause_s = _FIRST_PAUSE_S
-                await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
+                pauses_s = new_pauses()
+                await asyncio.sleep(next(pauses_s))

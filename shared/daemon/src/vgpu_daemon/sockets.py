@@ -9,6 +9,7 @@ import asyncio
 import errno
 import os
 import socket
+import struct
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -18,6 +19,7 @@ from vgpu_daemon.run import BadUsage, StartFailed
 
 MAX_PATH_BYTES = 107  # the kernel's field sun_path has 108, and the last is NUL
 OUR_GROUP = 0o660  # for a socket that registry connects to: it runs in our group, but as a user of its own
+_UCRED = struct.Struct("iII")
 _Result = TypeVar("_Result")
 
 
@@ -90,6 +92,11 @@ def is_dead(path: Path) -> bool:
         # is_socket() first: connecting to a regular file fails with ECONNREFUSED too. Other errors, such as a full backlog or a
         # missing permission, mean that there is a listener.
         return path.is_socket() and fits(path) and caller.connect_ex(os.fspath(path)) == errno.ECONNREFUSED
+
+
+def peer_credentials(connection: socket.socket) -> tuple[int, int, int]:
+    """Returns the PID, UID and GID of the process at the other end. The PID is 0 outside our PID namespace."""
+    return _UCRED.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size))
 
 
 def has_listener(path: Path) -> bool:

@@ -7,15 +7,12 @@ from __future__ import annotations
 
 import os
 import socket
-import struct
 from pathlib import Path
 
 from vgpu_daemon import sockets
 from vgpu_nri.protocol.session import Session
 
 RuntimeInstance = tuple[int, int]
-
-_UCRED = struct.Struct("3i")  # pid, uid, gid
 
 
 def find_instance(socket_path: str) -> RuntimeInstance | None:
@@ -29,7 +26,7 @@ def find_instance(socket_path: str) -> RuntimeInstance | None:
 
 def describe_foreign(session: Session, connection: socket.socket, socket_path: str) -> str:
     """Returns which runtime is at the other end of the connection, and how to give the socket back to the node's."""
-    pid, _, _ = _UCRED.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size))
+    pid, _, _ = sockets.peer_credentials(connection)
     process = f" (PID {pid})" if pid else ""  # It is 0 without hostPID.
     return (
         f"{session.runtime_name} {session.runtime_version}{process} listens on {socket_path}, but does not run this pod; disable "

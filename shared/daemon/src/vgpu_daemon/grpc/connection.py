@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import socket
 import struct
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -14,6 +13,7 @@ from typing import Any, cast
 import structlog
 from grpclib.protocol import H2Protocol
 
+from vgpu_daemon import sockets
 from vgpu_daemon.grpc import closed_streams, context
 from vgpu_daemon.grpc.acceptor import Acceptor
 from vgpu_daemon.grpc.batching import BatchingTransport
@@ -78,8 +78,7 @@ class Connection(H2Protocol):
         self._traffic = None if limits.budget is None else TrafficCounter(limits.budget)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        sock = transport.get_extra_info("socket")
-        pid, uid, gid = struct.unpack("3i", sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
+        pid, uid, gid = sockets.peer_credentials(transport.get_extra_info("socket"))
         self.peer = context.Peer(pid=pid, uid=uid, gid=gid)
         if self._limits.allowed_uids is not None and uid not in self._limits.allowed_uids:
             _log.warning("connection rejected", socket=self.door.name, peer_pid=pid, uid=uid, reason="uid not allowed")

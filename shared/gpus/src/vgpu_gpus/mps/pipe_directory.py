@@ -10,18 +10,17 @@ import errno
 import os
 import socket
 import stat
-import struct
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from vgpu_daemon import sockets
 from vgpu_state.durable import storage
 from vgpu_state.errors import NotReady
 
 _CONTROL, _PRIVILEGED = "control", "control_privileged"
-_CREDENTIALS = struct.Struct("iII")  # struct ucred: PID, UID, GID
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,7 +101,7 @@ def _find_listener(fd: int) -> int:
 def _read_peer(fd: int, kind: socket.SocketKind) -> int:
     with socket.socket(socket.AF_UNIX, kind | socket.SOCK_NONBLOCK) as probe:  # a full backlog would block it
         probe.connect(_by_descriptor(fd))
-        return int(_CREDENTIALS.unpack(probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size))[0])
+        return sockets.peer_credentials(probe)[0]
 
 
 def _by_descriptor(fd: int) -> str:
