@@ -61,13 +61,14 @@ spec:
             failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 9407}
-            periodSeconds: 10
+            periodSeconds: 20
             timeoutSeconds: 5
             failureThreshold: 3
           readinessProbe:
             httpGet: {path: /readyz, port: 9407}
-            periodSeconds: 5
+            periodSeconds: 10
             timeoutSeconds: 5
+            failureThreshold: 2
           resources:
             requests: {cpu: 50m, memory: 128Mi}
             limits: {memory: 1Gi}

@@ -95,13 +95,14 @@ spec:
             failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 9401}
-            periodSeconds: 10
+            periodSeconds: 20
             timeoutSeconds: 5
             failureThreshold: 3
           readinessProbe:
             httpGet: {path: /readyz, port: 9401}
-            periodSeconds: 5
+            periodSeconds: 10
             timeoutSeconds: 5
+            failureThreshold: 2
           # Not the default path: that is in /dev, which is mounted read-only here, and the container would not start.
           terminationMessagePath: /run/termination-log
           terminationMessagePolicy: FallbackToLogsOnError
@@ -154,13 +155,14 @@ spec:
             failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 9402}
-            periodSeconds: 10
+            periodSeconds: 20
             timeoutSeconds: 5
             failureThreshold: 3
           readinessProbe:
             httpGet: {path: /readyz, port: 9402}
-            periodSeconds: 5
+            periodSeconds: 10
             timeoutSeconds: 5
+            failureThreshold: 2
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
             readOnlyRootFilesystem: true
@@ -196,13 +198,14 @@ spec:
             failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 9404}
-            periodSeconds: 10
+            periodSeconds: 20
             timeoutSeconds: 5
             failureThreshold: 3
           readinessProbe:
             httpGet: {path: /readyz, port: 9404}
-            periodSeconds: 5
+            periodSeconds: 10
             timeoutSeconds: 5
+            failureThreshold: 2
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
             readOnlyRootFilesystem: true
@@ -231,13 +234,14 @@ spec:
             failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 9403}
-            periodSeconds: 10
+            periodSeconds: 20
             timeoutSeconds: 5
             failureThreshold: 3
           readinessProbe:
             httpGet: {path: /readyz, port: 9403}
-            periodSeconds: 5
+            periodSeconds: 10
             timeoutSeconds: 5
+            failureThreshold: 2
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
             readOnlyRootFilesystem: true

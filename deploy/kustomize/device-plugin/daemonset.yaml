@@ -69,13 +69,14 @@ spec:
             failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 9405}
-            periodSeconds: 10
+            periodSeconds: 20
             timeoutSeconds: 5
             failureThreshold: 3
           readinessProbe:
             httpGet: {path: /readyz, port: 9405}
-            periodSeconds: 5
+            periodSeconds: 10
             timeoutSeconds: 5
+            failureThreshold: 2
           resources:
             requests: {cpu: 10m, memory: 64Mi}
             limits: {memory: 256Mi}

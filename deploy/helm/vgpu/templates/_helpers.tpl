@@ -136,13 +136,14 @@ startupProbe:
   failureThreshold: 300
 livenessProbe:
   httpGet: {path: /livez, port: {{ . }}}
-  periodSeconds: 10
+  periodSeconds: 20
   timeoutSeconds: 5
   failureThreshold: 3
 readinessProbe:
   httpGet: {path: /readyz, port: {{ . }}}
-  periodSeconds: 5
+  periodSeconds: 10
   timeoutSeconds: 5
+  failureThreshold: 2
 {{- end }}
 
 {{/* oldNamesSettings as KEY=VALUE,... The schema allows no quotes or separators in them. */}}

@@ -70,13 +70,13 @@ spec:
             failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 9406}
-            periodSeconds: 10
+            periodSeconds: 20
             timeoutSeconds: 5
             failureThreshold: 3
           readinessProbe:
             httpGet: {path: /readyz, port: 9406}
             # After a restart it reads the whole cluster, which takes about a minute on 5000 nodes. The other one answers meanwhile.
-            periodSeconds: 2
+            periodSeconds: 4
             timeoutSeconds: 5
             failureThreshold: 2
           resources:

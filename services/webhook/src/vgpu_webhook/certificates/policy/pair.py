@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from functools import lru_cache
 from typing import TypeVar
 
 from cryptography import x509
@@ -58,12 +59,7 @@ def parse_pair(*, certificate: bytes, key: bytes, authority: bytes, now: datetim
     Raises:
         BadCertificate: a part cannot be read, the key does not match, or the certificate has expired or is not yet valid.
     """
-    leaf = _read("tls.crt", x509.load_pem_x509_certificates, certificate)[0]
-    private_key = _read("tls.key", lambda text: serialization.load_pem_private_key(text, password=None), key)
-    if authority:
-        _read("ca.crt", x509.load_pem_x509_certificates, authority)
-    if leaf.public_key() != private_key.public_key():
-        raise BadCertificate("tls.key is not the key of the certificate in tls.crt")
+    leaf = _parse_leaf(certificate, key, authority)
     begins_at, ends_at = leaf.not_valid_before_utc, leaf.not_valid_after_utc
     if not begins_at <= now < ends_at:
         raise BadCertificate(
@@ -71,6 +67,17 @@ def parse_pair(*, certificate: bytes, key: bytes, authority: bytes, now: datetim
             "UTC"
         )
     return KeyPair(certificate=certificate, key=key, authority=authority, ends_at=ends_at)
+
+
+@lru_cache(maxsize=1)  # Each poll parses the pair, which rarely changes, and validating a key is slow.
+def _parse_leaf(certificate: bytes, key: bytes, authority: bytes) -> x509.Certificate:
+    leaf = _read("tls.crt", x509.load_pem_x509_certificates, certificate)[0]
+    private_key = _read("tls.key", lambda text: serialization.load_pem_private_key(text, password=None), key)
+    if authority:
+        _read("ca.crt", x509.load_pem_x509_certificates, authority)
+    if leaf.public_key() != private_key.public_key():
+        raise BadCertificate("tls.key is not the key of the certificate in tls.crt")
+    return leaf
 
 
 def _read(file: str, load: Callable[[bytes], T], text: bytes) -> T:
