@@ -7,21 +7,27 @@ import sys
 import tarfile
 from pathlib import Path
 
-_ARCHIVE = Path(__file__).parents[1] / "build/images/images.tar"
+ARCHIVE = "build/images/images.tar"
 
 
 def main() -> None:
+    images = read_layers(Path(__file__).parents[1])
+    print("| Image | MB |\n|---|---|")
+    for name, layers in sorted(images.items()):
+        print(f"| {name} | {sum(layers.values()) / 1e6:.0f} |")
+
+
+def read_layers(checkout: Path) -> dict[str, dict[str, int]]:
+    """Returns the bytes of each layer of the checkout's images, by image name and layer. Exits if they are not built."""
     try:
-        with tarfile.open(_ARCHIVE) as archive:
+        with tarfile.open(checkout / ARCHIVE) as archive:
             sizes = {member.name: member.size for member in archive}
             manifest = archive.extractfile("manifest.json")
             assert manifest is not None
             images = json.load(manifest)
     except OSError as error:
-        sys.exit(f"cannot read {_ARCHIVE}: {error.strerror}; run `make image-archives` and this script as root")
-    print("| Image | MB |\n|---|---|")
-    for image in sorted(images, key=lambda one: one["RepoTags"]):
-        print(f"| {', '.join(image['RepoTags'])} | {sum(sizes[layer] for layer in image['Layers']) / 1e6:.0f} |")
+        sys.exit(f"cannot read {checkout / ARCHIVE}: {error.strerror}; run `make image-archives` and this script as root")
+    return {name: {layer: sizes[layer] for layer in image["Layers"]} for image in images for name in image["RepoTags"]}
 
 
 if __name__ == "__main__":
