@@ -47,6 +47,9 @@ class Source:
             raise rejections.pop(0)
         return self._documents[claim.name]
 
+    async def refresh_idle_gpus(self):
+        """No GPU is skipped here."""
+
     async def check_gpus(self, allocation: Allocation) -> None:
         """No other GPU stack is here."""
 

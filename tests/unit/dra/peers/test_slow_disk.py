@@ -46,6 +46,9 @@ class Peers:
     async def fetch(self, claim):
         return self.documents[claim.uid]
 
+    async def refresh_idle_gpus(self):
+        """No GPU is skipped here."""
+
     async def check_gpus(self, allocation):
         """No other GPU stack is here."""
 
