@@ -149,3 +149,5 @@ async def check_outage_is_reported(daemon: Daemon, folder: Path) -> None:
         await polling.until(has_outage)
         assert await daemon.answer("/livez") == (200, "ok\n")
         daemon.kill()
+    # aiohttp does not know the connections whose handshake the kill has interrupted. They close when asyncio has read their end.
+    await asyncio.gather(*(task for task in asyncio.all_tasks() if "_accept_connection" in task.get_coro().__qualname__))
