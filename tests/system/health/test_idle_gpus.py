@@ -10,6 +10,7 @@ import pytest
 from vgpu_gpus.setup.file import StatusFile
 from vgpu_simulator import polling
 from vgpu_simulator.node.daemons import make_monitor
+from vgpu_state.files import sm_util
 from vgpu_state.usage import decode_usage
 from vgpu_testkit import gpu_setup
 from vgpu_testkit.device.bench import make_device_bench
@@ -34,6 +35,14 @@ def bench(bench, calls):
     use_default_intervals(bench.dra, calls)
     CLAIM.write(bench.claims)
     return bench
+
+
+@pytest.fixture
+def monitor(bench, short_dir):
+    monitor = make_monitor(bench.node, bench.dra, {"VGPU_NODE_NAME": "node-a"})
+    use_default_intervals(monitor, NvmlCalls(short_dir / "monitor-calls"))
+    yield monitor
+    monitor.kill()
 
 
 def use_default_intervals(daemon, calls):
@@ -148,10 +157,7 @@ async def test_interval_of_the_user_applies_to_idle_gpus(bench, calls):
     assert "nvmlDeviceGetMemoryInfo_v2" in await queries_of_next_polls(bench.dra, calls)
 
 
-async def test_monitor_follows_a_gpu_from_its_claim_on(bench, calls, short_dir):
-    monitor = make_monitor(bench.node, bench.dra, {"VGPU_NODE_NAME": "node-a"})
-    use_default_intervals(monitor, NvmlCalls(short_dir / "monitor-calls"))
-
+async def test_monitor_follows_a_gpu_from_its_claim_on(bench, monitor):
     async def until_used(idle_mib, held_mib):
         async def is_shown():
             usage = decode_usage((await monitor.answer("/usage"))[1].encode())
@@ -162,22 +168,48 @@ async def test_monitor_follows_a_gpu_from_its_claim_on(bench, calls, short_dir):
     change_gpus(bench.node, 2, 5, used_mib=1)
     await bench.start()
     monitor.start()
-    try:
-        await monitor.ready()
-        await until_used(1, 1)
-        await bench.prepare(CLAIM)
-        change_gpus(bench.node, 5, used_mib=2)
-        await until_used(1, 2)
+    await monitor.ready()
+    await until_used(1, 1)
+    await bench.prepare(CLAIM)
+    change_gpus(bench.node, 5, used_mib=2)
+    await until_used(1, 2)
 
-        change_gpus(bench.node, 2, 5, used_mib=3)
-        await until_used(1, 3)
-        change_gpus(bench.node, 5, used_mib=4)
-        await until_used(1, 4)
+    change_gpus(bench.node, 2, 5, used_mib=3)
+    await until_used(1, 3)
+    change_gpus(bench.node, 5, used_mib=4)
+    await until_used(1, 4)
 
-        await monitor.set_timers({timers.IDLE_GPU_POLL: 0.1})
-        await until_used(3, 4)
-    finally:
-        monitor.kill()
+    await monitor.set_timers({timers.IDLE_GPU_POLL: 0.1})
+    await until_used(3, 4)
+
+
+async def test_shared_utilization_is_polled_only_for_a_gpu_with_a_claim(bench, monitor, short_dir):
+    (folder := short_dir / "loads").mkdir()
+    monitor.environment["VGPU_SHARED_LOADS"] = str(folder)
+
+    async def until_published(pid):
+        async def is_published():
+            return any(pid.to_bytes(4, "little") in file.read_bytes() for file in folder.glob(sm_util.NAME))
+
+        change_gpus(bench.node, 5, processes=[{"pid": pid, "used_mib": 1}])
+        await polling.until(is_published)
+
+    async def knows_allocations():
+        usage = decode_usage((await monitor.answer("/usage"))[1].encode())
+        return usage.gpus and not usage.unknown
+
+    await bench.start()
+    monitor.start()
+    await monitor.ready()
+    await polling.until(knows_allocations)
+    await bench.prepare(CLAIM)
+    await until_published(4000001)
+
+    change_gpus(bench.node, 2, processes=[{"pid": 4000009, "used_mib": 1}])
+    await until_published(4000002)
+    await until_published(4000003)
+
+    assert (4000009).to_bytes(4, "little") not in (folder / sm_util.NAME).read_bytes()
 
 
 @pytest.mark.parametrize(("used_mib", "is_queried"), [(0, False), (300, True)])
