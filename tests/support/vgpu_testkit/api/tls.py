@@ -149,5 +149,14 @@ async def check_outage_is_reported(daemon: Daemon, folder: Path) -> None:
         await polling.until(has_outage)
         assert await daemon.answer("/livez") == (200, "ok\n")
         daemon.kill()
-    # aiohttp does not know the connections whose handshake the kill has interrupted. They close when asyncio has read their end.
+        await _wait_for_handshakes(server)
+
+
+async def _wait_for_handshakes(server: TlsServer) -> None:
+    """Waits until a killed client's connections have ended. asyncio leaks one that it accepts just before the server closes."""
+    reader, writer = await asyncio.open_connection("127.0.0.1", server.port)  # it is accepted after all earlier ones
+    writer.write_eof()
+    await reader.read()
+    writer.close()
+    await writer.wait_closed()
     await asyncio.gather(*(task for task in asyncio.all_tasks() if "_accept_connection" in task.get_coro().__qualname__))
