@@ -40,6 +40,7 @@ COMPONENTS = (
 REPLACED = re.compile(
     "/labels/(helm.sh/chart|app.kubernetes.io/version)$"
     "|^/(Job/vgpu-label-namespace|Pod/vgpu-test)/metadata/name$"  # it ends in a hash of the spec
+    "|/(liveness|readiness)Probe/periodSeconds$"  # no value sets them
 )
 # The values to start from, and those whose effect is compared.
 CASES: list[tuple[Object, Object]] = [
