@@ -44,6 +44,11 @@ class EventPublisher:
         self._is_stopped = False
         self._fault = Fault()
 
+    @property
+    def whole_gpus(self) -> frozenset[GpuUuid]:
+        """The GPUs that are known not to be in MIG mode."""
+        return self._whole
+
     def load(self) -> None:
         """Loads the events that an earlier process wrote, because dra-plugin may not have read the last ones."""
         before, now_us = self._status.events(), boottime_us()

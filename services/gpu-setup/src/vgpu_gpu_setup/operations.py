@@ -55,7 +55,6 @@ class Operations:
         self._listener = Listener(library, events)
         self._time_slices = TimeSlices(journal, roots.driver)
         self._locks: dict[GpuUuid, threading.Lock] = defaultdict(threading.Lock)
-        self._is_mig: dict[GpuUuid, bool] = {}
 
     def ensure_instance(self, claim: ClaimUid, gpu: GpuUuid, *, profile_id: int, start: int) -> MigDevice:
         with self._locked(gpu), self._sessions.opened():
@@ -100,9 +99,7 @@ class Operations:
         """Returns the GPUs that are not in MIG mode, and have no claim's settings. Empty after a failed poll."""
         if self._publisher.fault:
             return set()
-        return {gpu for gpu, is_mig in self._is_mig.copy().items() if not is_mig} - {
-            entry.gpu for entry in self._journal.entries()
-        }
+        return set(self._events.whole_gpus) - {entry.gpu for entry in self._journal.entries()}
 
     def poll(self, skipped: Collection[str] = ()) -> None:
         """Finishes what earlier operations left, and publishes every GPU. Those in `skipped` keep their last state.
@@ -173,7 +170,6 @@ class Operations:
         self._publisher.flush()
 
     def _note(self, gpu: GpuUuid, status: GpuStatus | None) -> None:
-        self._is_mig[gpu] = status is not None
         self._publisher.note(gpu, status)
         self._events.note_mode(gpu, is_mig=status is not None)
 

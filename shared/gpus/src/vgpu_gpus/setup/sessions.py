@@ -67,7 +67,7 @@ class Sessions:
         self._is_useless = True
         uuids, failures = self._enumerate(skipped)
         self._is_useless = not uuids
-        if self._incomplete_polls or not skipped:
+        if self._incomplete_polls or not skipped:  # the check queries NVML, which may wake an idle GPU
             self._search_if_missing(len(uuids), has_failures=bool(failures))
         return uuids, failures
 
@@ -103,8 +103,8 @@ class Sessions:
                 self._library.open()
             except NotReady as exc:
                 raise GpuGone(str(exc)) from exc
-        with self._library.borrowed() as session:
-            is_new, self._session = session != self._session, session
+        is_new = self._library.session != self._session
+        self._session = self._library.session
         if is_new:
             self._gpus = {}
         return is_new
