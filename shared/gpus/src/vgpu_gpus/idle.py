@@ -46,4 +46,9 @@ class IdleSchedule:
 
     def pause_s(self, every_s: float) -> float:
         """Returns the time until the next poll. With an interval that divides a minute, one poll is at its start."""
-        return every_s if self._find_idle is None else every_s - self._clock() % every_s
+        return every_s if self._find_idle is None else aligned_pause_s(self._clock(), every_s)
+
+
+def aligned_pause_s(now_s: float, every_s: float) -> float:
+    """Returns the time until the next multiple of `every_s`, so that all polls with that interval run together."""
+    return every_s - now_s % every_s

@@ -11,6 +11,7 @@ import structlog
 
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.waiting import is_set_within
+from vgpu_gpus.idle import aligned_pause_s
 from vgpu_state.errors import VgpuError
 
 _log = structlog.get_logger()
@@ -68,7 +69,7 @@ class Source(Generic[_T]):
                 reading.cancel()
             self._take(reading)
             on_change()
-            await is_set_within(self._is_wanted, every_s - asyncio.get_running_loop().time() % every_s)
+            await is_set_within(self._is_wanted, aligned_pause_s(asyncio.get_running_loop().time(), every_s))
             self._is_wanted.clear()
 
     def _take(self, reading: asyncio.Future[_T]) -> None:
