@@ -13,13 +13,15 @@ import time
 from collections.abc import Iterable
 from pathlib import Path
 
+from vgpu_daemon.kernel.procfs import has_only_cgroup_v2
+
 _ROOT = Path("/sys/fs/cgroup")
 _POLL_S = 0.02
 
 
 def is_v2() -> bool:
     """Returns whether the machine has cgroup v2 alone, and neither v1 nor hybrid cgroups."""
-    return (_ROOT / "cgroup.controllers").exists()
+    return has_only_cgroup_v2(_ROOT)
 
 
 def roots() -> list[Path]:
