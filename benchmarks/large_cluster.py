@@ -10,7 +10,6 @@ from __future__ import annotations
 import argparse
 import json
 import multiprocessing
-import re
 import subprocess
 import sys
 import tempfile
@@ -19,6 +18,7 @@ from functools import cache, partial
 from pathlib import Path
 from socketserver import TCPServer, ThreadingMixIn
 
+from vgpu_benchmark.samples import pss_bytes
 from vgpu_dra.rules import PublishRules
 from vgpu_dra.slices.policy import devices, pool
 from vgpu_dra.slices.policy.features import Features
@@ -88,11 +88,11 @@ def _measure(arguments: list[str], *, is_shown: bool) -> None:
 def _memory_bytes(pid: int) -> int:
     """What a process and its children have in memory. What they share counts once."""
     try:
-        found = re.search(r"^Pss: +(\d+) kB", Path(f"/proc/{pid}/smaps_rollup").read_text(), re.M)
+        own_bytes = pss_bytes(pid)
         children = [child for one in Path(f"/proc/{pid}/task").glob("*/children") for child in one.read_text().split()]
     except OSError:  # it has ended
         return 0
-    return (int(found[1]) << 10 if found else 0) + sum(_memory_bytes(int(child)) for child in children)
+    return own_bytes + sum(_memory_bytes(int(child)) for child in children)
 
 
 def documents(nodes: int) -> Object:

@@ -8,6 +8,7 @@ import time
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from vgpu_benchmark.samples import cpu_ms, pss_bytes, written_bytes
 from vgpu_simulator.cluster import cgroups
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.polling import wait_until
@@ -97,15 +98,15 @@ class IdleNode:
     def measure_usage(self, seconds: float) -> dict[str, Usage]:
         """Returns the usage of each of the product's containers. Raises OSError if one of their processes exits meanwhile."""
         processes = self._processes()
-        before = {name: (_cpu_s(pids), _total(pids, "io", "wchar:")) for name, pids in processes.items()}
+        before = {name: (sum(map(cpu_ms, pids)), sum(map(written_bytes, pids))) for name, pids in processes.items()}
         time.sleep(seconds)
         return {
             name: Usage(
-                cpu_s_per_hour=(_cpu_s(processes[name]) - cpu_s) * 3600 / seconds,
-                pss_mib=_total(processes[name], "smaps_rollup", "Pss:") / 1024,
-                written_mb_per_day=(_total(processes[name], "io", "wchar:") - written_bytes) / 1e6 * 86400 / seconds,
+                cpu_s_per_hour=(sum(map(cpu_ms, processes[name])) - before_ms) / 1000 * 3600 / seconds,
+                pss_mib=sum(map(pss_bytes, processes[name])) / (1 << 20),
+                written_mb_per_day=(sum(map(written_bytes, processes[name])) - before_bytes) / 1e6 * 86400 / seconds,
             )
-            for name, (cpu_s, written_bytes) in before.items()
+            for name, (before_ms, before_bytes) in before.items()
         }
 
     def start_pod(self, name: str) -> float:
@@ -139,13 +140,3 @@ class IdleNode:
             for pod in pods
             for status in pod["status"]["containerStatuses"]
         }
-
-
-def _cpu_s(pids: list[int]) -> float:
-    """Returns the CPU time, also of threads that have exited. The clock's ID is what clock_getcpuclockid(3) returns."""
-    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
-
-
-def _total(pids: list[int], file: str, key: str) -> int:
-    rows = (line.split() for pid in pids for line in Path(f"/proc/{pid}/{file}").read_text().splitlines())
-    return sum(int(row[1]) for row in rows if row[0] == key)

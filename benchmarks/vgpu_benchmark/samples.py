@@ -39,13 +39,29 @@ def ratio(took: Sequence[float], base: Sequence[float]) -> Ratio:
 
 def rss_mib(pid: int) -> float:
     """The memory that a process has now."""
-    rows = (line.split() for line in Path(f"/proc/{pid}/status").read_text().splitlines())
-    return next(int(row[1]) for row in rows if row[0] == "VmRSS:") / 1024
+    return _read_field(pid, "status", "VmRSS:") / 1024
+
+
+def pss_bytes(pid: int) -> int:
+    """Returns a process's memory, with each shared page divided among the processes that map it."""
+    return _read_field(pid, "smaps_rollup", "Pss:") << 10
+
+
+def written_bytes(pid: int) -> int:
+    """Returns how much a process has written, also to pipes."""
+    return _read_field(pid, "io", "wchar:")
+
+
+def _read_field(pid: int, file: str, key: str) -> int:
+    for line in Path(f"/proc/{pid}/{file}").read_text().splitlines():
+        if line.startswith(key):
+            return int(line.split()[1])
+    raise ProcessLookupError(f"process {pid} has exited")
 
 
 def cpu_ms(pid: int) -> float:
-    """CPU time that the threads of a process have used. Unlike durations, it does not grow when the machine is busy."""
-    return sum(int(file.read_text().split()[0]) for file in Path(f"/proc/{pid}/task").glob("*/schedstat")) / 1e6
+    """Returns a process's CPU time, also of exited threads. Unlike durations, it does not grow when the machine is busy."""
+    return time.clock_gettime(~pid << 3 | 2) * 1000  # the ID that clock_getcpuclockid(3) returns
 
 
 def sync_ms(folder: Path) -> float:
