@@ -9,7 +9,6 @@ With --density, it compares a dense node with the empty one instead, and exits w
 from __future__ import annotations
 
 import argparse
-import os
 import signal
 import statistics
 import subprocess
@@ -124,13 +123,15 @@ def _measure_density(vgpu: VgpuCluster, sources: str, *, turns: int) -> dict[tup
     used = namespace.template(claim_spec(request("gpu", memory="1Gi", cores="1")))
     holders: list[str] = []
     measured: dict[tuple[str, int], list[float]] = defaultdict(list)
+    containerd_pid = vgpu.cluster.containerd.pid
+    assert containerd_pid is not None
     for claims in (0, 80, 240, 240, 80, 0):
         _hold_claims(namespace, used, holders, claims=claims)
         _start_s(namespace, used)  # warms the caches
         for _ in range(turns * _PODS_PER_TURN // 2):
-            before_ms = _containerd_cpu_ms(vgpu)
+            before_ms = samples.cpu_ms(containerd_pid)
             measured[_START, claims].append(1000 * _start_s(namespace, used))
-            measured[_CPU, claims].append(_containerd_cpu_ms(vgpu) - before_ms)
+            measured[_CPU, claims].append(samples.cpu_ms(containerd_pid) - before_ms)
     namespace.clear()
     return measured
 
@@ -147,12 +148,6 @@ def _hold_claims(namespace: Namespace, used: dict[str, str], holders: list[str],
     wait_until(
         lambda: len(namespace.vgpu.claims()) == len(api.get(CLAIMS)["items"]) == claims, f"{claims} claims exist", timeout_s=300
     )
-
-
-def _containerd_cpu_ms(vgpu: VgpuCluster) -> float:
-    """Unlike `samples.cpu_ms`, it includes threads that have exited."""
-    fields = Path(f"/proc/{vgpu.cluster.containerd.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) * 1000 / os.sysconf("SC_CLK_TCK")
 
 
 def _report_density(measured: dict[tuple[str, int], list[float]]) -> bool:
