@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -106,3 +108,23 @@ async def test_a_long_last_answer_logs_no_traceback(path: Path, rest: bytes, cap
 
     assert answer.endswith(LONG)
     assert caplog.messages == []
+
+
+@pytest.mark.parametrize("iterations", range(6))
+async def test_close_ends_a_connection_at_each_stage_of_its_setup(short_dir: Path, iterations: int) -> None:
+    """asyncio accepts a socket, creates its transport and announces it in three iterations of the event loop."""
+    server, loop = HttpServer({"/page": lambda: HttpResponse(body=b"text")}), asyncio.get_running_loop()
+    await server.listen(sockets.publish(short_dir / "s", mode=0o600))
+    with socket.socket(socket.AF_UNIX) as client:
+        client.connect(str(short_dir / "s"))
+        client.setblocking(False)
+        for _ in range(iterations):
+            await asyncio.sleep(0)
+
+        server.close()
+
+        with suppress(ConnectionError):
+            client.send(REQUEST)
+            assert await asyncio.wait_for(loop.sock_recv(client, 100), 10) == b""
+    with pytest.raises(ConnectionRefusedError):
+        await asyncio.open_unix_connection(short_dir / "s")

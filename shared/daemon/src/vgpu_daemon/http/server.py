@@ -33,6 +33,7 @@ class HttpServer:
         self._pages = pages
         self._listeners: list[asyncio.Server] = []
         self._connections: dict[HttpConnection, None] = {}  # in the order of their arrival
+        self._is_closed = False
 
     async def listen(self, listener: socket.socket) -> None:
         """Serves on a unix socket."""
@@ -47,9 +48,16 @@ class HttpServer:
         self._listeners.append(await asyncio.get_running_loop().create_server(self._make_connection, host, port))
 
     def close(self) -> None:
-        """Stops listening, and closes all connections."""
+        """Stops accepting, and closes all connections. The listening sockets close in the next iteration of the event loop.
+
+        A socket that was just accepted gets its transport before that. asyncio leaks it or logs an error if its server is closed.
+        """
+        self._is_closed = True
         for listener in self._listeners:
-            listener.close()
+            loop = listener.get_loop()
+            for listening in listener.sockets:
+                loop.remove_reader(listening)
+            loop.call_soon(listener.close)
         for connection in list(self._connections):
             connection.abort()
 
@@ -60,6 +68,8 @@ class HttpServer:
 
     def entered(self, guest: HttpConnection) -> None:
         self._connections[guest] = None
+        if self._is_closed:
+            guest.abort()
 
     def left(self, guest: HttpConnection) -> None:
         self._connections.pop(guest, None)
