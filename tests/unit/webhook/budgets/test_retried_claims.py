@@ -30,6 +30,19 @@ async def test_retried_pod_reserves_its_room_once(lab: Lab, user: str) -> None:
     assert await lab.create(share("next", 60)) == ()
 
 
+@pytest.mark.parametrize("other", [share("next", 61), generated("b", "gpu", 61)], ids=["direct claim", "another pod's claim"])
+@pytest.mark.parametrize("is_retry_first", [True, False])
+async def test_retry_keeps_its_room_against_a_concurrent_claim(lab: Lab, other: Object, is_retry_first: bool) -> None:
+    for name in ("a", "b"):
+        lab.server.put("pods", pending_pod(name, "gpu"))
+    await lab.review_creation(attempt(0))
+    claims = [attempt(1), other] if is_retry_first else [other, attempt(1)]
+
+    verdicts = await asyncio.gather(*map(lab.review_creation, claims))
+
+    assert (verdicts if is_retry_first else verdicts[::-1]) == [(), (Mentions("its claims have 40Gi (a-gpu-1 40Gi)"),)]
+
+
 @pytest.mark.parametrize("other", [attempt(0, pod="b"), attempt(0, entry="second")])
 async def test_other_pods_and_entries_reserve_separately(lab: Lab, other: Object) -> None:
     await lab.review_creation(attempt(0))

@@ -181,11 +181,12 @@ class BudgetValidator:
         if (budget := parse_budget(namespace_object)) is None:
             return [Verdict()] * len(writes)
         writes = self._batches.abandoned_as_dry_runs(namespace, writes)
-        record = _without_earlier_attempts(record, writes)
+        retried = _retried_slots(record, writes)
+        record = _without_earlier_attempts(record, retried)
         if (usage := await self._usage(namespace, census, record, writes)) is None:
             return None
         reserved = open_reservations(record.reservations, stored=usage.stored, gone=self._gone)
-        verdicts, new = validate_writes(writes, budget, usage.demands, reserved)
+        verdicts, new = validate_writes(writes, budget, usage.demands, reserved, retried=retried)
         # Each expired reservation that stays in the Lease can cost every decision a request.
         must_write = new or (record.expired and not all(write.is_dry_run for write in writes))
         if must_write and not await self._reservations.replace(replace(record, floor=usage.floor), reserved, new):
@@ -228,9 +229,14 @@ def _is_exempt(observed: ObservedClaim, owner: Document | None) -> bool:
     return read_unscheduled_pod(owner).was_gated or (observed.takes_nothing and not has_siblings)
 
 
-def _without_earlier_attempts(record: ReservationLease, writes: Sequence[Write]) -> ReservationLease:
-    """Expires the reservations of the attempts that these writes retry. A claim that was stored after all counts as stored."""
+def _retried_slots(record: ReservationLease, writes: Sequence[Write]) -> set[str]:
+    """Returns the slots of the writes for which an earlier attempt has a reservation."""
     slots = {write.observed.claim.slot for write in writes if not write.is_dry_run} - {""}
+    return slots & {reservation.claim.slot for reservation in record.reservations}
+
+
+def _without_earlier_attempts(record: ReservationLease, slots: Container[str]) -> ReservationLease:
+    """Expires the reservations of these slots. A claim that was stored after all counts as stored."""
     earlier = tuple(reservation for reservation in record.reservations if reservation.claim.slot in slots)
     kept = tuple(reservation for reservation in record.reservations if reservation.claim.slot not in slots)
     return replace(record, reservations=kept, expired=record.expired + earlier)

@@ -6,7 +6,7 @@ validated together with the pod's remaining ones.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from vgpu_kube.budgets import Amount, ClaimOrigin, Deferrals, GpuBudget, UnscheduledPod
@@ -93,9 +93,17 @@ class Demands:
 
 
 def validate_writes(
-    writes: Sequence[Write], budget: GpuBudget, namespace: Demands, reserved: Iterable[Reservation]
+    writes: Sequence[Write],
+    budget: GpuBudget,
+    namespace: Demands,
+    reserved: Iterable[Reservation],
+    *,
+    retried: Container[str] = (),
 ) -> tuple[list[Verdict], list[ChargedClaim]]:
-    """A verdict for each write, and the claims that need a reservation for the verdicts to hold."""
+    """A verdict for each write, and the claims that need a reservation for the verdicts to hold.
+
+    The writes whose slot is `retried` come first, so that no other write takes the room that their earlier attempts have held.
+    """
     demands, failures = [], {}
     for index, write in enumerate(writes):
         try:
@@ -103,8 +111,10 @@ def validate_writes(
         except NotReady as exc:
             demands.append(Demand(claims=()))
             failures[index] = Verdict(refusals=(explain_failure(budget.namespace, exc),))
-    validated = validate_demands(demands, budget, stored=namespace.charged(), reserved=reserved)
-    verdicts = [failures.get(index, verdict) for index, verdict in enumerate(validated)]
+    order = sorted(range(len(writes)), key=lambda index: writes[index].observed.claim.slot not in retried)
+    validated = validate_demands((demands[index] for index in order), budget, stored=namespace.charged(), reserved=reserved)
+    by_index = dict(zip(order, validated, strict=True)) | failures
+    verdicts = [by_index[index] for index in range(len(writes))]
     admitted = (
         demand for demand, verdict in zip(demands, verdicts, strict=True) if not verdict.refusals and not demand.is_dry_run
     )
