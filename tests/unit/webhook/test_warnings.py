@@ -145,7 +145,9 @@ async def test_workload_is_admitted_with_the_errors_of_its_pods_as_warnings(benc
 @pytest.mark.usefixtures("validator")
 async def test_legacy_workload_is_not_changed_and_hears_that_opt_out_labels_have_no_effect(bench: Bench) -> None:
     await bench.put("namespaces", {"metadata": {"name": "lab", "labels": {"hami.io/webhook": "ignore"}}})
-    document = legacy.pod(legacy.box(gpucores=30)) | {"metadata": {"labels": {"vgpu-manager.io/ignore-webhook": "true"}}}
+    document = legacy.pod(legacy.box(gpumem=3000, gpucores=30)) | {
+        "metadata": {"labels": {"vgpu-manager.io/ignore-webhook": "true"}}
+    }
 
     answer = await LegacyConverter(bench.api, bench.view, unit_mib=1).judge_workload(deployment(document))
 

@@ -24,8 +24,8 @@ SMALL = box(gpumem=3000)
         ([box("i", gpumem=16000)], [box(gpumem=12000)], ["1 16000Mi 10"], "container main gets 16000 MiB and 10 %"),
         ([box("i", gpumem=1000, gpucores=80)], [SMALL], ["1 3000Mi 80"], "80 % of the compute|i requests 1000 MiB and 80 %"),
         ([box("i", gpu=1)], [SMALL], ["1 all 100"], "all memory"),
-        ([box("i", gpumem=1000)], [box(gpucores=10)], ["1 all 10"], "i requests 1000 MiB"),
-        ([box("i", gpumem_percentage=50)], [box(gpucores=10)], ["1 all 10"], "i requests 50 %"),
+        ([box("i", gpumem=1000)], [box(gpucores=10)], ["1 all 10"], "but no memory|i requests 1000 MiB"),
+        ([box("i", gpumem_percentage=50)], [box(gpucores=10)], ["1 all 10"], "but no memory|i requests 50 %"),
         ([box("i", gpumem=3000, gpucores=10)], [SMALL], ["1 3000Mi 10"], "with no compute limit"),
         (
             [box("i", gpumem=1000)],

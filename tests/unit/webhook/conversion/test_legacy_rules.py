@@ -158,7 +158,7 @@ def test_invalid_resources_are_rejected(container: Object, fact: str) -> None:
         (pod(box(vgpu_number=1, env={"DISABLE_VGPU_CONTROL": "1"})), "full share"),
         (pod(box(vgpu_number=1, env={"CUDA_MEM_OVERSOLD": "true"})), "deviceMemoryRatio"),
         (pod(box(gpumem=3000, env={"CUDA_DEVICE_MEMORY_LIMIT_0": "1g"})), "has no effect"),
-        (pod(box(gpucores=30, env={"GPU_CORE_UTILIZATION_POLICY": "disable"})), "balance"),
+        (pod(box(gpumem=3000, gpucores=30, env={"GPU_CORE_UTILIZATION_POLICY": "disable"})), "balance"),
         (pod(SMALL | {"env": [{"name": "GPU_CORE_UTILIZATION_POLICY", "valueFrom": {}}]}), "valueFrom"),
         (pod(SMALL | {"securityContext": {"privileged": True}}), "privileged"),
         (pod(SMALL, schedulerName="volcano"), "volcano is kept"),
@@ -169,7 +169,14 @@ def test_invalid_resources_are_rejected(container: Object, fact: str) -> None:
         (pod(SMALL, affinity=affinity({"matchExpressions": [GPU_ON | {"values": ["on", "yes"]}]})), "label gpu is removed"),
         (pod(SMALL, priorityClassName="high", priority=1), "does not preempt"),
         (pod(SMALL, annotations={"nvidia.com/vgpu-mode": "mig,hami-core"}), "gets a share"),
-        (pod(box(vgpu_cores=30), box("b", vgpu_memory=500), annotations={"nvidia.com/vgpu-compute-policy": "none"}), "balance"),
+        (
+            pod(
+                box(vgpu_cores=30, vgpu_memory=500),
+                box("b", vgpu_memory=500),
+                annotations={"nvidia.com/vgpu-compute-policy": "none"},
+            ),
+            "balance",
+        ),
         (pod(SMALL, nodeSelector={"nvidia.com/node-cuda-major": "12"}), "cudaDriverVersion"),
         (pod(SMALL, annotations={"hami.io/gpu-scheduler-policy": "mutex,spread"}), "100 cores"),
         (pod(SMALL, annotations={"hami.io/node-scheduler-policy": "spread"}), "without components/packing"),
@@ -193,7 +200,7 @@ def test_changed_meaning_gets_one_warning(document: Object, fact: str) -> None:
         pod(SMALL, priorityClassName="low", priority=-1),
         pod(SMALL, priorityClassName="default", priority=0),
         pod(box(gpumem=3000, gpucores=100, other_gpu=0), box("off", gpu=0)),
-        pod(box(vgpu_cores=30, env={"GPU_CORE_UTILIZATION_POLICY": "disable"})),
+        pod(box(vgpu_cores=30, vgpu_memory=500, env={"GPU_CORE_UTILIZATION_POLICY": "disable"})),
         pod(SMALL | {"env": [{"name": "TOKEN", "valueFrom": {}}]}),
         pod(box(vgpu_number=1), annotations={"nvidia.com/vgpu-compute-policy": ""}),
         pod(SMALL, priorityClassName="high", priority=1000, preemptionPolicy="Never"),
@@ -222,6 +229,36 @@ def test_share_without_cores_warns_that_it_reserves_some(document: Object, setti
         "throttled; set cores to choose the amount"
         for percent in percents
     ]
+
+
+@pytest.mark.parametrize(
+    ("document", "settings", "lines"),
+    [
+        (pod(box(gpucores=1)), "", ["nvidia.com/gpumem: 8192"]),
+        (pod(box(gpu=2, gpucores=0)), "", ["nvidia.com/gpumem: 8192"]),
+        (pod(box(gpucores=99, gpumem=0, gpumem_percentage=0)), "", ["nvidia.com/gpumem: 8192"]),
+        (pod(box(vgpu_cores=30)), "defaultMemory=5000", ["nvidia.com/vgpu-memory: 8192"]),
+        (pod(box(vgpu_cores=30, vgpu_memory=0)), "", ["nvidia.com/vgpu-memory: 8192"]),
+        (pod(SMALL, initContainers=[box("i", gpucores=30)]), "", ["nvidia.com/gpumem: 8192"]),
+        (pod(box(gpucores=30)), "resourceMemoryName=nvidia.com/vram", ["nvidia.com/vram: 8192"]),
+        (pod(box(gpucores=30)), "defaultMemory=5000", []),
+        (pod(box(gpucores=100)), "", []),
+        (pod(box(gpucores=30, gpumem_percentage=100)), "", []),
+        (pod(box(gpucores=30, gpumem=3000)), "", []),
+        (pod(box(gpu=0, gpucores=30)), "", []),
+        (pod(box(vgpu_number=1, vgpu_cores=0)), "", []),
+        (pod(box(gpucores=30), annotations={"nvidia.com/vgpu-mode": "mig"}), "", []),
+    ],
+)
+def test_cores_without_memory_warn_that_they_take_all_of_it(document: Object, settings: str, lines: list[str]) -> None:
+    assert [remark.split("`")[1] for remark in convert(document, settings).remarks if "but no memory" in remark] == lines
+
+
+def test_line_that_adds_memory_has_the_configured_unit() -> None:
+    assert convert(pod(box(gpucores=1)), unit_mib=1024).remarks == (
+        "container main sets nvidia.com/gpucores but no memory, so it reserves all of a GPU's memory; to leave room for others, "
+        "add a limit such as `nvidia.com/gpumem: 8`, in units of 1024 MiB",
+    )
 
 
 @pytest.mark.parametrize(("value", "expected"), [("ignore", [Mentions("manager.nvidia.com/webhook=off")]), ("apply", [])])

@@ -134,7 +134,7 @@ def test_compute_is_limited_as_the_other_stack_limits_it(document: Any, expected
 
 
 def test_a_pod_without_a_compute_limit_is_told_that_there_is_one_when_others_need_the_gpu() -> None:
-    found = changes(pod(box(vgpu_number=1, vgpu_cores=10), annotations={"nvidia.com/vgpu-compute-policy": "none"}))
+    found = changes(pod(box(vgpu_cores=10, vgpu_memory=1024), annotations={"nvidia.com/vgpu-compute-policy": "none"}))
 
     assert found.remarks == ("the compute policy none becomes balance: the container may use idle compute",)
 

@@ -15,7 +15,7 @@ from vgpu_state.claims import ComputePolicy
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
 from vgpu_webhook.conversion.policy import differences, pod_edits, safe_claims, short_form
-from vgpu_webhook.conversion.policy.asks import GpuRequest, limits_of, policy_of, read_legacy_request
+from vgpu_webhook.conversion.policy.asks import WHOLE_PERCENT, GpuRequest, limits_of, policy_of, read_legacy_request
 from vgpu_webhook.conversion.policy.claim_templates import claim_template
 from vgpu_webhook.conversion.policy.init_claims import GpuContainer, PlannedClaim, explain_claim, explain_maxima, plan_claims
 from vgpu_webhook.conversion.policy.node_choice import pin_record, pinned_by_affinity
@@ -81,6 +81,8 @@ def plan_changes(pod: Document, namespace: str, given: ConversionContext) -> Cha
     spec = _with_claims(pod_edits.spec_without_old_names(root, settings), claims, templates)
     spec = pod_edits.with_gpu_toleration(spec, removed if claims else ())
     remarks = [*placement.remarks, *_of_pod(root, spec, new, users, settings), *_of_converted(asking, converted)]
+    if not (settings.is_short_form or placement.is_mig):
+        remarks += _of_memory(new, users, given.unit_mib)
     remarks += explain_maxima(claims)
     if any(user.ask.cores_percent for user in users):
         remarks += explain_compute_policy(placement.policy)
@@ -205,6 +207,21 @@ def _of_containers(asking: _Asking, users: Sequence[GpuContainer], settings: Set
             yield from differences.explain_container(container, names, settings)
         elif _has_amounts(container, names):
             yield f"container {container.text('name')} gets no GPU, because {names.count} is 0 or missing"
+
+
+def _of_memory(asking: _Asking, users: Sequence[GpuContainer], unit_mib: int) -> Iterator[str]:
+    """Yields a warning for each container that sets a part of a GPU's cores, and gets all memory without having requested it."""
+    asks = {user.name: user.ask for user in users}
+    for container, names in asking:
+        ask = asks.get(container.text("name"))
+        limits = limits_of(container)
+        has_percent = limits.has(names.memory_percent) and limits.quantity(names.memory_percent)
+        if ask and ask.has_all_memory and ask.cores_percent != WHOLE_PERCENT and limits.has(names.cores) and not has_percent:
+            yield (
+                f"container {container.text('name')} sets {names.cores} but no memory, so it reserves all of a GPU's memory; to "
+                f"leave room for others, add a limit such as `{names.memory}: {max(8192 // unit_mib, 1)}`, in units of "
+                f"{unit_mib} MiB"
+            )
 
 
 def _of_cores(claim: PlannedClaim, placement: Placement) -> Iterator[str]:
