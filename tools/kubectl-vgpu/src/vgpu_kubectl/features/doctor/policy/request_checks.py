@@ -115,7 +115,9 @@ def check_volcano(pod_groups: Iterable[Document], advertised: Collection[str] | 
     """
     pending = (group for group in pod_groups if fields.phase(group) in ("", "Pending"))
     absent = {full_name(group): _absent(fields.mapping(group, "spec", "minResources"), advertised) for group in pending}
-    default = note("Volcano is installed; up to 1.15, it can allocate a GPU of this driver twice", _AVOID_VOLCANO)
+    default = note(
+        "Volcano is installed; no release is known to be safe, and it can allocate a GPU of this driver twice", _AVOID_VOLCANO
+    )
     return _never_admitted("Volcano does not enqueue these PodGroups", absent, _AVOID_VOLCANO) or default
 
 
