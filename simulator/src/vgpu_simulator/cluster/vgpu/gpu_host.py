@@ -26,11 +26,15 @@ _LOADER = Path("/usr/lib64/ld-linux-x86-64.so.2")
 
 
 @contextmanager
-def simulated_node(cluster: Cluster, native: Path) -> Iterator[Node]:
-    """A fake node in a folder of its own, with the kubelet and the CDI directory of the cluster. It is gone at the end."""
+def simulated_node(cluster: Cluster, native: Path, *, fixture: str = "h100x8") -> Iterator[Node]:
+    """A fake node in a folder of its own, with the kubelet and the CDI directory of the cluster. It is gone at the end.
+
+    `fixture` names its GPUs, as for `build_node`.
+    """
     root = Path(tempfile.mkdtemp(prefix="vn"))
     try:
-        yield replace(build_node(root / "n", native=native), kubelet_dir=cluster.kubelet_root, cdi_dir=cluster.cdi_dir)
+        node = build_node(root / "n", fixture=fixture, native=native)
+        yield replace(node, kubelet_dir=cluster.kubelet_root, cdi_dir=cluster.cdi_dir)
     finally:
         shutil.rmtree(root)
         # kubelet would remove them half a minute later, and the next test would find GPUs that nobody has.

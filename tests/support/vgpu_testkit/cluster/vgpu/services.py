@@ -6,6 +6,7 @@ Starts and ends them, and removes what they leave on the node and in the API ser
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import re
 import signal
@@ -177,11 +178,11 @@ class VgpuCluster:
 
 
 @contextmanager
-def installed(cluster: Cluster, native: Path) -> Iterator[VgpuCluster]:
+def installed(cluster: Cluster, native: Path, *, fixture: str = "h100x8") -> Iterator[VgpuCluster]:
     """The services run on the cluster's node, and are gone at the end; the cluster keeps their account and device class."""
     for folder in ("plugins", "plugins_registry"):
         (cluster.kubelet_root / folder).mkdir(exist_ok=True)
-    with simulated_node(cluster, native) as node:
+    with simulated_node(cluster, native, fixture=fixture) as node:
         vgpu_node.import_demo_image(cluster.containerd, native, node.root / "image.tar")
         account.install(cluster)
         kubeconfig = account.kubeconfig(cluster, node.root, account.token_of_pod(cluster))
@@ -192,7 +193,7 @@ def installed(cluster: Cluster, native: Path) -> Iterator[VgpuCluster]:
             for daemon in stack.daemons:
                 daemon.environment |= SERVICE_OPTIONS
                 daemon.start()
-            running = VgpuCluster(cluster=cluster, stack=stack)
+            running = VgpuCluster(cluster=cluster, stack=stack, shares=len(json.loads(node.nvml_state.read_text())["gpus"]))
             running.settle()
             yield running
             assert running.denied_writes() == []
