@@ -39,6 +39,13 @@ def test_the_webhook_may_write_only_its_own_objects_and_what_has_the_api_server_
 
     assert [rule for rule in rules if not {"get", "list", "watch"}.issuperset(rule["verbs"])] == [
         {"apiGroups": [""], "resources": ["pods/status"], "verbs": ["patch"]},
+        {"apiGroups": [""], "resources": ["replicationcontrollers/status"], "verbs": ["get", "patch"]},
+        {
+            "apiGroups": ["apps"],
+            "resources": ["daemonsets/status", "replicasets/status", "statefulsets/status"],
+            "verbs": ["get", "patch"],
+        },
+        {"apiGroups": ["batch"], "resources": ["jobs/status"], "verbs": ["get", "patch"]},
         {
             "apiGroups": ["admissionregistration.k8s.io"],
             "resources": ["validatingwebhookconfigurations", "mutatingwebhookconfigurations"],

@@ -16,6 +16,7 @@ from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import KubectlFailed, kubectl
 from vgpu_simulator.polling import wait_until
 from vgpu_state.claims import ComputePolicy
+from vgpu_testkit.cluster.fan_out import WORKLOADS, workload
 from vgpu_testkit.cluster.users import client_of, denial
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.helm import enabled, template
@@ -94,7 +95,7 @@ def test_policies_have_no_type_errors(cluster: Cluster, policies: list[str]) -> 
 
     checked = [cluster.api.wait_for(path, lambda policy: "typeChecking" in policy.get("status", {})) for path in paths]
 
-    assert [policy["status"]["typeChecking"] for policy in checked] == [{}] * 10
+    assert [policy["status"]["typeChecking"] for policy in checked] == [{}] * 11
 
 
 def test_webhook_writes_only_generated_templates(cluster: Cluster, webhook: Api) -> None:
@@ -237,6 +238,35 @@ def test_webhook_changes_only_one_annotation_and_the_nominated_node_of_an_unsche
     cluster.api.patch(f"{_ADMISSION}/validatingadmissionpolicies/vgpu-manager-webhook-pods", {"spec": without_hints["spec"]})
     _check_denied(patch, {"only the annotation": [("plain", hint)]})
     assert patch(("plain", retry)) == ""
+
+
+@pytest.mark.parametrize("resource", WORKLOADS)
+def test_webhook_changes_only_one_annotation_of_a_workload_with_devices(cluster: Cluster, webhook: Api, resource: str) -> None:
+    def patch(case: tuple[str, Object]) -> str:
+        return denial(webhook, "PATCH", f"{path}/{case[0]}/status", case[1])
+
+    path = f"{WORKLOADS[resource]}/namespaces/{_NAMESPACE}/{resource}"
+    plain = {"name": "main", "image": "none", "resources": {"limits": {"cpu": "1"}}}
+    specs = {
+        "plain": {},
+        "gpu": {"initContainers": [{"name": "init", "image": "none", "resources": {"limits": {"example.com/gpu": "1"}}}]},
+        "claim": {"resourceClaims": [{"name": "gpu", "resourceClaimName": "absent"}]},
+    }
+    for name, spec in specs.items():
+        document = workload(resource, name, {"containers": [plain], **spec}, replicas=0)
+        cluster.api.create(path, _merged(document, {"metadata": {"annotations": {"own": "1"}}}))
+    retry = {"metadata": {"annotations": {"manager.nvidia.com/retry": "1"}}}
+    changes = [{"status": {"conditions": [{"type": "Forged", "status": "True"}]}}, {"metadata": _ABSENT_OWNER}]
+    changes += [{"metadata": {"labels": {"a": "b"}}}]
+    changes += [{"metadata": {"annotations": annotations}} for annotations in ({"a": "b"}, {"own": "2"}, {"own": None})]
+
+    _check_denied(
+        patch, {"only the annotation": [("gpu", change) for change in changes], "only workloads whose": [("plain", retry)]}
+    )
+    assert [patch(("gpu", retry)), patch(("claim", retry))] == ["", ""]
+    assert "cannot patch" in denial(webhook, "PATCH", f"{path}/gpu", retry)
+    assert webhook.get(f"{path}/gpu/status")["metadata"]["name"] == "gpu"
+    assert webhook.get("/api/v1/events?fieldSelector=reason=FailedCreate")["kind"] == "EventList"
 
 
 @pytest.mark.usefixtures("policies")

@@ -34,6 +34,20 @@ rules:
   - apiGroups: [""]
     resources: [pods/status]
     verbs: [patch]
+  # To find the workloads whose pods were rejected during an outage, and to make Kubernetes retry them. The policy
+  # vgpu-manager-webhook-workloads restricts the patch to one annotation.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list]
+  - apiGroups: [""]
+    resources: [replicationcontrollers/status]
+    verbs: [get, patch]
+  - apiGroups: [apps]
+    resources: [daemonsets/status, replicasets/status, statefulsets/status]
+    verbs: [get, patch]
+  - apiGroups: [batch]
+    resources: [jobs/status]
+    verbs: [get, patch]
   - apiGroups: [node.k8s.io]
     resources: [runtimeclasses]
     verbs: [list, watch]
@@ -319,5 +333,55 @@ metadata:
     {{- include "vgpu.labels" . | nindent 4 }}
 spec:
   policyName: vgpu-manager-webhook-pods
+  validationActions: [Deny]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: vgpu-manager-webhook-workloads
+  labels:
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [replicationcontrollers/status], operations: [UPDATE]}
+      - {apiGroups: [apps], apiVersions: [v1], resources: [daemonsets/status, replicasets/status, statefulsets/status], operations: [UPDATE]}
+      - {apiGroups: [batch], apiVersions: [v1], resources: [jobs/status], operations: [UPDATE]}
+  matchConditions:
+    - name: by-the-webhook
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:vgpu-webhook$')
+  variables:
+    - name: pod
+      expression: dyn(oldObject).spec.template.spec
+    - name: annotations
+      expression: dyn(object.metadata).?annotations.orValue({})
+    - name: oldAnnotations
+      expression: dyn(oldObject.metadata).?annotations.orValue({})
+  validations:
+    # Legacy resource names are configurable, so any extended resource can be one.
+    - expression: >-
+        has(variables.pod.resourceClaims) || (variables.pod.containers + variables.pod.?initContainers.orValue([])).exists(container,
+        container.?resources.?limits.orValue({}).exists(name, name.contains('/')))
+      message: the webhook may change only workloads whose pods have a claim or an extended resource
+      reason: Forbidden
+    # A status update also stores the metadata.
+    - expression: >-
+        dyn(object).?status == dyn(oldObject).?status &&
+        [dyn(object.metadata), dyn(oldObject.metadata)].all(metadata, metadata.all(field, field in ['managedFields', 'annotations'] ||
+        dyn(object.metadata)[?field] == dyn(oldObject.metadata)[?field])) &&
+        [variables.annotations, variables.oldAnnotations].all(annotations, annotations.all(key, key == 'manager.nvidia.com/retry' ||
+        variables.annotations[?key] == variables.oldAnnotations[?key]))
+      message: the webhook may change only the annotation manager.nvidia.com/retry of a workload
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: vgpu-manager-webhook-workloads
+  labels:
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  policyName: vgpu-manager-webhook-workloads
   validationActions: [Deny]
 {{- end }}

@@ -48,6 +48,7 @@ from vgpu_webhook.packing.pods import PodSteering
 from vgpu_webhook.packing.shares import ShareSpreading
 from vgpu_webhook.pods.claim_finder import ClaimFinder
 from vgpu_webhook.pods.validator import PodValidator
+from vgpu_webhook.recovery.service import Recovery
 from vgpu_webhook.serving.listener import open_listener
 from vgpu_webhook.serving.server import AdmissionServer
 
@@ -80,6 +81,7 @@ class App:
         self._amount_of = partial(claim_amount, gpus=KnownGpus(self._cluster))
         self._budget_cache = UsageCache(self._api, self._cluster, self._amount_of)
         self._retries = Retries(self._api, self._cluster, self._budget_cache, self._amount_of)
+        self._recovery = Recovery(self._api, is_ready=lambda: self._fault() is None, retry_claims=self._retries.adopt)
         self._identity = f"{socket.gethostname()}_{settings.listen}"
         self._election = Election(self._api, namespace=settings.namespace, name="vgpu-node-hints", identity=self._identity)
         self._hints = NodeHints(self._api, self._cluster, self._election, self._metrics)
@@ -167,6 +169,7 @@ class App:
                 "short form": self._short_form.serve(self._short_status.is_installed),
                 "short-form quotas": self._short_status.serve(),
                 "retries": self._retries.serve(),
+                "recovery": self._recovery.recover(),
                 "reviews": self._serve_reviews(listener),
             }
             work |= {"packing": self._steering.serve(), "budgets": self._budget_cache.serve(), **self._node_hints()}

@@ -23,7 +23,7 @@ from vgpu_state.units import MIB
 MEMORY_LABEL = f"{driver.NAME}/gpu-memory-budget"
 CORES_LABEL = f"{driver.NAME}/gpu-cores-budget"
 RETRY_ANNOTATION = f"{driver.NAME}/retry"
-"""The webhook changes this on a waiting pod, so that Kubernetes retries its claims."""
+"""The webhook changes this on a waiting pod or a workload, so that Kubernetes retries its claims or pods."""
 UNSCHEDULED_PODS = "spec.nodeName=,status.phase=Pending"
 """The field selector for the pods that `Deferrals` needs."""
 _EXTENSION_LABEL = ("app.kubernetes.io/name", "vgpu-extension")

@@ -8,6 +8,14 @@ from vgpu_simulator.cluster.api import Object
 from vgpu_testkit.cluster.packing import TIMEOUT_S, Site
 
 MEMORY_BUDGET = "manager.nvidia.com/gpu-memory-budget"
+WORKLOADS = {
+    "daemonsets": "/apis/apps/v1",
+    "replicasets": "/apis/apps/v1",
+    "replicationcontrollers": "/api/v1",
+    "statefulsets": "/apis/apps/v1",
+    "jobs": "/apis/batch/v1",
+}
+"""The API of each resource whose controller creates pods."""
 
 
 def add_idle_node(site: Site) -> None:
@@ -24,6 +32,19 @@ def label_namespace(site: Site, labels: Object) -> None:
 def pod_with(site: Site, limits: Object) -> Object:
     container = {"name": "main", "image": "none", "resources": {"limits": limits}}
     return site.pod(containers=[container], resourceClaims=[], restartPolicy="Never")
+
+
+def workload(resource: str, name: str, pod_spec: Object, *, replicas: int = 1) -> Object:
+    """Returns an object of one of the `WORKLOADS`. A DaemonSet ignores `replicas`."""
+    labels = {"app": f"{resource}-{name}"}
+    selector = {"matchLabels": labels}
+    spec = {
+        "daemonsets": {"selector": selector},
+        "jobs": {"parallelism": replicas},
+        "replicationcontrollers": {"selector": labels, "replicas": replicas},
+    }.get(resource, {"selector": selector, "replicas": replicas})
+    pod_spec = pod_spec | {"restartPolicy": "Never" if resource == "jobs" else "Always"}
+    return {"metadata": {"name": name}, "spec": spec | {"template": {"metadata": {"labels": labels}, "spec": pod_spec}}}
 
 
 def create_job(site: Site, limits: Object, *, pods: int) -> str:

@@ -25,16 +25,20 @@ Object = dict[str, Any]
 
 _RESOURCES = {
     "/api/v1": (
+        "events",
         "limitranges",
         "namespaces",
         "nodes",
         "persistentvolumeclaims",
         "persistentvolumes",
         "pods",
+        "replicationcontrollers",
         "resourcequotas",
         "secrets",
     ),
     "/apis/admissionregistration.k8s.io/v1": ("mutatingwebhookconfigurations", "validatingwebhookconfigurations"),
+    "/apis/apps/v1": ("daemonsets", "replicasets", "statefulsets"),
+    "/apis/batch/v1": ("jobs",),
     "/apis/coordination.k8s.io/v1": ("leases",),
     "/apis/node.k8s.io/v1": ("runtimeclasses",),
     "/apis/resource.k8s.io/v1": ("deviceclasses", "resourceclaims", "resourceclaimtemplates", "resourceslices"),

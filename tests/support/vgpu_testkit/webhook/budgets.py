@@ -18,6 +18,7 @@ from vgpu_webhook.budgets.retries import Retries
 from vgpu_webhook.budgets.usage import UsageCache
 from vgpu_webhook.budgets.validator import BudgetValidator
 from vgpu_webhook.cluster.view import ClusterView
+from vgpu_webhook.recovery.service import Recovery
 
 CLAIM_CONTROLLER = "system:serviceaccount:kube-system:resource-claim-controller"
 
@@ -39,12 +40,13 @@ async def start_replica(
 
 
 async def start_retrying_replica(bench: Bench) -> BudgetValidator:
-    """A replica that also retries waiting pods, and keeps their order."""
+    """A replica that also retries waiting pods in their order, and what was rejected before it started."""
     view = ClusterView(bench.api)
     amount_of = partial(claim_amount, gpus=KnownGpus(view))
     cache = UsageCache(bench.api, view, amount_of)
     retries = Retries(bench.api, view, cache, amount_of)
-    await bench.start({**view.background(), "budgets": cache.serve(), "retries": retries.serve()})
+    recovery = Recovery(bench.api, is_ready=lambda: view.fault is None, retry_claims=retries.adopt)
+    await bench.start({**view.background(), "budgets": cache.serve(), "retries": retries.serve(), "recovery": recovery.recover()})
     return BudgetValidator(
         bench.api,
         Reservations(bench.api, "vgpu-manager", lambda: bench.time.now_s),

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Collection
 from functools import cache, partial
 
 import structlog
@@ -17,7 +18,7 @@ import structlog
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.waiting import is_set_within
 from vgpu_kube import fields
-from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL, RETRY_ANNOTATION, Amount, GpuBudget, UnscheduledPod, parse_budget
+from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL, Amount, GpuBudget, UnscheduledPod, parse_budget
 from vgpu_kube.cluster.watched import Key
 from vgpu_kube.connection import Document, KubeApi
 from vgpu_kube.errors import ApiConflict, ApiNotFound, ApiRejected, ApiUnavailable
@@ -25,6 +26,7 @@ from vgpu_state import driver
 from vgpu_state.errors import MalformedInput, NotReady
 from vgpu_webhook.budgets.policy.queue import Need, Queue, Room, WaitingPod
 from vgpu_webhook.budgets.usage import AmountOf, UsageCache
+from vgpu_webhook.cluster.retry import request_retry
 from vgpu_webhook.cluster.view import ClusterView
 
 _log = structlog.get_logger()
@@ -60,6 +62,15 @@ class Retries:
         overtaken = self._queues[namespace].find_overtaken(pod, room)
         return overtaken.name if overtaken else None
 
+    async def adopt(self, namespaces: Collection[str]) -> None:
+        """Retries the waiting pods of these namespaces even without a budget, until none is left."""
+        if not namespaces:
+            return
+        await self._usage.ensure_pods()
+        for namespace in self._queues.keys() & namespaces:
+            self._limited.add(namespace)
+            self._note_change(namespace)
+
     async def serve(self) -> None:
         """Runs until cancelled."""
         await self._cluster.wait_known()
@@ -90,10 +101,8 @@ class Retries:
 
     async def _retry(self, namespace: str, pod: WaitingPod) -> None:
         """Annotates the pod. If that has no effect, its queue returns it again."""
-        version = str(pod.version)
-        body = {"metadata": {"resourceVersion": version, "annotations": {RETRY_ANNOTATION: version}}}
         try:
-            await self._api.request("PATCH", f"/api/v1/namespaces/{namespace}/pods/{pod.name}/status", body=body)
+            await request_retry(self._api, f"/api/v1/namespaces/{namespace}/pods/{pod.name}", str(pod.version))
         except (ApiConflict, ApiNotFound):
             pass  # Any other change of the pod has the same effect.
         except (ApiUnavailable, ApiRejected) as exc:

@@ -71,7 +71,7 @@ class ClaimCount:
 
 
 class UsageCache:
-    """Watches the cluster's unscheduled pods once any namespace has a budget, and keeps a ledger for those that need one."""
+    """Watches the cluster's unscheduled pods once a budget or a caller needs them, and keeps a ledger for each budget."""
 
     def __init__(self, api: KubeApi, cluster: ClusterView, amount_of: AmountOf) -> None:
         self._api = api
@@ -103,6 +103,11 @@ class UsageCache:
         """Returns when the pods have been listed, if they are needed."""
         if self._is_needed.is_set():
             await self.pods.wait_listed()
+
+    async def ensure_pods(self) -> None:
+        """Starts the watch of pods even if no namespace has a budget, and returns when they have been listed."""
+        self._is_needed.set()
+        await self.pods.wait_listed()
 
     async def census(self, namespace: str) -> ClaimCount:
         """Counts the namespace's claims, by a consistent read that transfers at most one of them."""

@@ -12,7 +12,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -54,6 +54,11 @@ def webhook(cluster: Cluster, *arguments: str) -> Iterator[subprocess.Popen[byte
     """In the block, the API server asks the webhook, which has these options beside its address. Our device classes exist."""
     with _running(cluster, 0, arguments) as process, _asked(cluster, ("true",), _configurations(_MANIFESTS)):
         yield process
+
+
+def restarted_webhook(cluster: Cluster, *arguments: str) -> AbstractContextManager[subprocess.Popen[bytes]]:
+    """Starts the successor of a process of `webhook` that the test has killed."""
+    return _running(cluster, 0, arguments)
 
 
 @contextmanager

@@ -1,0 +1,1 @@
+"""Makes Kubernetes retry what was rejected before this replica started."""

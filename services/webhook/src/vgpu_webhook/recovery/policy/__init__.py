@@ -1,0 +1,1 @@
+"""The decisions of the recovery, without I/O."""
