@@ -51,8 +51,9 @@ class ShareAdmission:
         if not self._lender.is_enabled or self._ledger.bindings(record.claim.uid):
             return
         own = {share.gpu_uuid for share in record.vgpus}
-        gpus = (gpu for gpu in self._lender.gpus_with_maximum() if gpu.uuid in own)
-        arriving = list(self._ledger.records)
+        records = self._ledger.records_on(own)
+        gpus = (gpu for gpu in self._lender.gpus_with_maximum(records) if gpu.uuid in own)  # a neighbor may have further GPUs
+        arriving = [other.claim.uid for other in records]
         accounts = await asyncio.gather(*(self._lender.update(gpu, arriving=arriving) for gpu in gpus))
         short = [account for account in accounts if self._lacks_memory(account)]
         if short and await self._waits_for_exits(record, short):

@@ -17,12 +17,13 @@ from vgpu_dra.borrowing.policy import accounts, rule
 from vgpu_dra.borrowing.policy.accounts import Account
 from vgpu_dra.borrowing.policy.peaks import ReservationPeaks
 from vgpu_dra.borrowing.reporter import LoanReporter
-from vgpu_dra.overruns.policy.shares import GpuUsage, ShareUsage, shared_gpus
+from vgpu_dra.overruns.policy.shares import GpuUsage, ShareUsage
+from vgpu_dra.overruns.sampler import gpus_to_sample
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.inventory import Gpu
 from vgpu_state.claims import Binding, ClaimRecord
-from vgpu_state.errors import NotReady, PreconditionFailed
+from vgpu_state.errors import PreconditionFailed
 from vgpu_state.ids import ClaimUid, GpuUuid, RuntimeId
 from vgpu_state.objects.borrowing import StopCause
 
@@ -89,7 +90,8 @@ class Lender:
         """Updates the loans of all GPUs once, and stops the borrowers that must return theirs."""
         if self.is_enabled:
             await self._note_reservations()
-        polled = await asyncio.gather(*map(self._poll_gpu, self.gpus_with_maximum()))
+        gpus = self.gpus_with_maximum(list(self._ledger.records.values()))
+        polled = await asyncio.gather(*map(self._poll_gpu, gpus))
         self._stopped = {runtime_id for runtime_id in self._stopped if self._ledger.find(runtime_id) is not None}
         self._reporter.report_limited(polled)
         return polled
@@ -134,21 +136,13 @@ class Lender:
         """Returns whether the driver may still hold the memory of a stopped borrower."""
         return self._clock() - self._stopped_s.get(gpu_uuid, -math.inf) < FREEING_S
 
-    def gpus_with_maximum(self) -> list[Gpu]:
-        """Returns the GPUs on which a claim has a maximum."""
-        return self._gpus_with_maximum(list(self._ledger.records.values()))
+    def gpus_with_maximum(self, records: Iterable[ClaimRecord]) -> list[Gpu]:
+        """Returns the GPUs on which one of these claims has a maximum."""
+        return gpus_to_sample(self._node, (record for record in records if record.max_memory_bytes))
 
     def _gpus_of_borrower(self, runtime_id: RuntimeId) -> list[Gpu]:
         held = self._ledger.find(runtime_id)
-        return self._gpus_with_maximum(filter(None, map(self._ledger.records.get, held.claims if held else ())))
-
-    def _gpus_with_maximum(self, records: Iterable[ClaimRecord]) -> list[Gpu]:
-        wanted = shared_gpus(record for record in records if record.max_memory_bytes)
-        try:
-            inventory = self._node.inventory()
-        except NotReady:
-            return []
-        return [gpu for gpu in inventory.gpus if gpu.uuid in wanted and gpu.uuid not in inventory.lost]
+        return [] if held is None else self.gpus_with_maximum(self._ledger.records_of(held.claims))
 
     def _notice_activity(self) -> None:
         self._active_s = self._clock()

@@ -11,8 +11,8 @@ from vgpu_daemon.faults import Faults
 from vgpu_dra.borrowing.policy import accounts, rule
 from vgpu_dra.borrowing.policy.accounts import Account
 from vgpu_dra.borrowing.policy.rule import Borrower
-from vgpu_dra.overruns.policy.shares import NodeLimits, Sample, ShareUsage
-from vgpu_dra.overruns.sampler import Sampler, read_claims
+from vgpu_dra.overruns.policy.shares import Sample, ShareUsage
+from vgpu_dra.overruns.sampler import LimitsCache, Sampler
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.partitions.resize.live_limits import LiveLimits
 from vgpu_dra.tree.ledger import Ledger
@@ -38,6 +38,10 @@ class GpuLoans:
     sampler: Sampler
     check_stoppable: Callable[[Binding], None]
     _unwritable: Faults[RuntimeId] = field(default_factory=Faults)
+    _shares: LimitsCache = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._shares = LimitsCache(self.ledger, self.node)
 
     def update(self, gpu: Gpu, *, admitted: Collection[ClaimUid], peak_bytes: int) -> Account:
         """Gives each borrower its limit. Returns a measurement that was taken after any limit was lowered."""
@@ -59,20 +63,21 @@ class GpuLoans:
         except NotReady:  # the poll for overruns logs it
             sample = Sample(gpu=gpu, memory=GpuMemory(used_bytes=None, bytes_by_pid={}), containers={})
             is_sampled = False
-        claims = read_claims(self.ledger, self.node)
-        usage = NodeLimits(claims).measure(sample)
+        shares = self._shares.current()
+        usage = shares.measure(sample)
         borrowers, limited = [], []
         for share in filter(_wants_to_borrow, usage.shares):
             if obstacle := self._obstacle(share):
                 limited.append((share, obstacle))
             elif share.binding is not None and share.binding.is_started:
                 borrowers.append(self._borrower(gpu, share, share.binding, used_bytes=share.used_bytes if is_sampled else None))
-        state = accounts.gpu_state(usage, claims, admitted=admitted, peak_bytes=peak_bytes)
-        return Account(usage=usage, state=accounts.with_borrowers(state, borrowers), limited=tuple(limited))
+        state = accounts.gpu_state(usage, shares.claims, borrowers, admitted=admitted, peak_bytes=peak_bytes)
+        return Account(usage=usage, state=state, limited=tuple(limited))
 
     def _obstacle(self, share: ShareUsage) -> str:
         if share.maximum.obstacle or share.binding is None or not share.binding.is_started:
             return share.maximum.obstacle
+        # This is checked at each measurement, so that a borrower loses its loan as soon as it could no longer be stopped.
         try:
             self.check_stoppable(share.binding)
         except PreconditionFailed as exc:

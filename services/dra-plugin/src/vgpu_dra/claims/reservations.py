@@ -113,7 +113,7 @@ class Reservations:
         devices: set[GpuUuid | MigUuid] = {gpu.uuid for gpu in gpus if gpu.minor in minors}
         ours = (gpu for gpu in gpus if self._node.rules.owners.owner_of(gpu) is Owner.DRA_PLUGIN and not gpu.is_mig)
         has_idle_gpu = any(gpu.uuid not in unavailable and not self._ledger.records_on([gpu.uuid]) for gpu in ours)
-        for record in filter(None, map(self._ledger.records.get, reserved | blocking)):
+        for record in self._ledger.records_of(reserved | blocking):
             uid, extension = record.claim.uid, record.extension
             if uid in reserved or (extension is not None and extension.state is ExtensionState.RELEASING):
                 devices |= {

@@ -15,8 +15,8 @@ from vgpu_daemon.workers import Workers
 from vgpu_dra.events.recorder import Recorder
 from vgpu_dra.overruns.policy import shares
 from vgpu_dra.overruns.policy.foreign_state import ForeignFinding, GpuHistory, Poll
-from vgpu_dra.overruns.policy.shares import NodeClaims, NodeLimits, Sample
-from vgpu_dra.overruns.sampler import Sampler, read_claims
+from vgpu_dra.overruns.policy.shares import NodeClaims, Sample
+from vgpu_dra.overruns.sampler import LimitsCache, Sampler, read_claims
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.idle import IdleSchedule
@@ -56,7 +56,7 @@ class ForeignStateWatch:
         self._schedulable = schedulable
         self._recorder = recorder
         self._workers = Workers()  # its own, so that a slow NVML delays no Prepare
-        self._limits: NodeLimits | None = None
+        self._limits = LimitsCache(ledger, node)
         self._seen_claims: NodeClaims | None = None
         self._samples: dict[GpuUuid, Sample] = {}
         self._histories: dict[GpuUuid, GpuHistory] = {}
@@ -146,15 +146,13 @@ class ForeignStateWatch:
                 readings.append((sample, self._read_compute_mode(gpu.uuid)))
             except NotReady:  # the health check and the overrun check report that
                 continue
-        claims = read_claims(self._ledger, self._node)
-        if self._limits is None or self._limits.claims != claims:
-            self._limits = NodeLimits(claims)
+        limits = self._limits.current()
         return [
             Poll(
-                usage=(usage := self._limits.measure(sample)),
+                usage=(usage := limits.measure(sample)),
                 memory=sample.memory,
                 compute_mode=compute_mode,
-                held_back_bytes=max(sample.gpu.allocatable_bytes - claims.ratios.published_bytes(sample.gpu), 0),
+                held_back_bytes=max(sample.gpu.allocatable_bytes - limits.claims.ratios.published_bytes(sample.gpu), 0),
                 outside_bytes_by_pod=shares.outside_bytes_by_pod(sample, usage),
             )
             for sample, compute_mode in readings

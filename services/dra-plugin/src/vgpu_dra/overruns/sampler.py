@@ -10,11 +10,13 @@ from collections.abc import Callable, Iterable, Mapping
 
 from vgpu_daemon.kernel.cgroup import ContainerCgroup
 from vgpu_daemon.kernel.procfs import Procfs
-from vgpu_dra.overruns.policy.shares import NodeClaims, Sample
+from vgpu_dra.overruns.policy.shares import NodeClaims, NodeLimits, Sample, shared_gpus
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.inventory import Gpu
 from vgpu_gpus.use import GpuMemory
+from vgpu_state.claims import ClaimRecord
+from vgpu_state.errors import NotReady
 from vgpu_state.ids import GpuUuid
 
 
@@ -50,6 +52,32 @@ class Sampler:
     def _locate(self, pids: Iterable[int]) -> dict[int, ContainerCgroup]:
         places = {pid: self._procfs.locate(pid) for pid in pids}
         return {pid: place for pid, place in places.items() if isinstance(place, ContainerCgroup) and place.container_id}
+
+
+class LimitsCache:
+    """Computes the containers' limits again only after a claim has changed. One thread at a time may use it and its results."""
+
+    def __init__(self, ledger: Ledger, node: Node) -> None:
+        self._ledger = ledger
+        self._node = node
+        self._limits: NodeLimits | None = None
+
+    def current(self) -> NodeLimits:
+        """Returns the limits under the ledger's claims. Call it after sampling, as `read_claims`."""
+        claims = read_claims(self._ledger, self._node)
+        if self._limits is None or self._limits.claims != claims:
+            self._limits = NodeLimits(claims)
+        return self._limits
+
+
+def gpus_to_sample(node: Node, records: Iterable[ClaimRecord]) -> list[Gpu]:
+    """Returns the GPUs on which these claims have a share, except lost ones. Empty until the GPUs have been read."""
+    try:
+        inventory = node.inventory()
+    except NotReady:
+        return []
+    wanted = shared_gpus(records) - inventory.lost
+    return [gpu for gpu in inventory.gpus if gpu.uuid in wanted]
 
 
 def read_claims(ledger: Ledger, node: Node) -> NodeClaims:

@@ -15,11 +15,10 @@ from vgpu_daemon.workers import Workers
 from vgpu_dra.events.documents import Reason
 from vgpu_dra.events.recorder import Recorder
 from vgpu_dra.metrics import Metrics
-from vgpu_dra.overruns.policy import shares
 from vgpu_dra.overruns.policy.detection import Detector, Offender, Stop
 from vgpu_dra.overruns.policy.reports import Reports
-from vgpu_dra.overruns.policy.shares import GpuUsage, NodeLimits, Sample
-from vgpu_dra.overruns.sampler import Sampler, read_claims
+from vgpu_dra.overruns.policy.shares import GpuUsage, Sample
+from vgpu_dra.overruns.sampler import LimitsCache, Sampler, gpus_to_sample
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_dra.tree.reported import ReportedStates
@@ -58,7 +57,7 @@ class OverrunWatch:
         self._metrics = metrics
         self._kill = kill
         self._workers = Workers()  # its own, so that a slow NVML delays no Prepare
-        self._limits: NodeLimits | None = None
+        self._limits = LimitsCache(ledger, node)
         self._within_limits: dict[GpuUuid, Sample] = {}  # of the last poll
         self._detector = Detector()
         self._reports = Reports()
@@ -102,10 +101,7 @@ class OverrunWatch:
 
     def _measure(self) -> list[GpuUsage]:
         samples = self._sample()
-        claims = read_claims(self._ledger, self._node)
-        if self._limits is None or self._limits.claims != claims:
-            self._limits = NodeLimits(claims)
-        usages = list(map(self._limits.measure, samples))
+        usages = list(map(self._limits.current().measure, samples))
         # Reading /proc is most of a poll's work. It is repeated for all processes only to confirm an excess.
         self._within_limits = {
             sample.gpu.uuid: sample
@@ -115,13 +111,8 @@ class OverrunWatch:
         return usages
 
     def _sample(self) -> list[Sample]:
-        try:
-            inventory = self._node.inventory()
-        except NotReady:
-            return []
-        wanted = shares.shared_gpus(list(self._ledger.records.values())) - inventory.lost
         samples, faults = [], {}
-        for gpu in (gpu for gpu in inventory.gpus if gpu.uuid in wanted):
+        for gpu in gpus_to_sample(self._node, list(self._ledger.records.values())):
             try:
                 samples.append(sample := self._sampler.sample(gpu, trusted=self._within_limits.get(gpu.uuid)))
             except NotReady as exc:

@@ -89,7 +89,7 @@ class PartitionHolders:
 
     def granted(self, held: HeldPartition) -> tuple[GrantedShares, ...]:
         """The shares that a container holds, by claim. Claims without a record are left out."""
-        return granted_shares(filter(None, map(self._ledger.records.get, held.claims)), held.binding)
+        return granted_shares(self._ledger.records_of(held.claims), held.binding)
 
     def make(self, placement: PartitionLocation, plan: CreateBinding, *, limits: bytes | None) -> None:
         """Makes the container the holder of its partition, as planned. `limits` is None where the partition's directory exists.

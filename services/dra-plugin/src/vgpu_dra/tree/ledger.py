@@ -117,6 +117,10 @@ class Ledger:
                 partition.register_uuid: uid for partition in record.eager_partitions if partition.register_uuid
             }
 
+    def records_of(self, uids: Iterable[ClaimUid]) -> list[ClaimRecord]:
+        """Returns the records of these claims, in their order. Claims without a record are left out."""
+        return [record for uid in uids if (record := self._records.get(uid)) is not None]
+
     def records_on(self, gpus: Iterable[GpuUuid]) -> list[ClaimRecord]:
         """The records of all claims with a device on one of these GPUs. Does not search the other records."""
         with self._guard:

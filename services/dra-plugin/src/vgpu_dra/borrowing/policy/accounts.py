@@ -52,9 +52,13 @@ def records_in_force(records: Iterable[ClaimRecord], admitted: Collection[ClaimU
     ]
 
 
-def gpu_state(usage: GpuUsage, claims: NodeClaims, *, admitted: Collection[ClaimUid], peak_bytes: int) -> GpuState:
-    """Returns the state of the GPU as if it had no borrower. `with_borrowers` adds them."""
+def gpu_state(
+    usage: GpuUsage, claims: NodeClaims, borrowers: Collection[Borrower], *, admitted: Collection[ClaimUid], peak_bytes: int
+) -> GpuState:
+    """Returns the state of the GPU. Usage above a share is a loan for the `borrowers`, and an overrun for other containers."""
     gpu = usage.gpu
+    borrowing = {borrower.runtime_id for borrower in borrowers}
+    others = (share for share in usage.shares if share.identity not in borrowing)
     published_bytes = claims.ratios.published_bytes(gpu)
     in_force_bytes = reserved_bytes(records_in_force(claims.records, admitted))[gpu.uuid]
     return GpuState(
@@ -62,16 +66,10 @@ def gpu_state(usage: GpuUsage, claims: NodeClaims, *, admitted: Collection[Claim
         held_back_bytes=max(gpu.allocatable_bytes - published_bytes, 0),
         reserved_bytes=in_force_bytes,
         expected_bytes=max(reserved_bytes(claims.records)[gpu.uuid], peak_bytes) - in_force_bytes,
-        borrowers=(),
-        overrun_bytes=sum(max((share.used_bytes or 0) - share.share_bytes, 0) for share in usage.shares),
+        borrowers=tuple(borrowers),
+        overrun_bytes=sum(max((share.used_bytes or 0) - share.share_bytes, 0) for share in others),
         outside_bytes=usage.outside_bytes,
         unattributed_bytes=max(usage.unattributed_bytes, 0),
         counted_twice_bytes=max(-usage.unattributed_bytes, 0),
         is_certain=usage.is_certain,
     )
-
-
-def with_borrowers(state: GpuState, borrowers: Collection[Borrower]) -> GpuState:
-    """Returns the state in which the usage of these containers above their shares is a loan, and no overrun."""
-    measured_bytes = sum(borrower.borrowed_bytes for borrower in borrowers if borrower.used_bytes is not None)
-    return replace(state, borrowers=tuple(borrowers), overrun_bytes=state.overrun_bytes - measured_bytes)

@@ -189,12 +189,13 @@ class DriverLimits:
 
     def _maxima(self, uid: ClaimUid, name: PartitionName) -> dict[str, int]:
         binding = self._ledger.bindings(uid).get(name)
-        held = None if binding is None else self._ledger.find(binding.runtime_id)
-        return {} if held is None else usable_maxima(granted_shares(self._records(held.claims), held.binding), self._node.rules)
+        if binding is None or (held := self._ledger.find(binding.runtime_id)) is None:
+            return {}
+        return usable_maxima(granted_shares(self._ledger.records_of(held.claims), held.binding), self._node.rules)
 
     def _limited(self, claims: Iterable[ClaimUid], gpus: Iterable[str]) -> set[str]:
         """Returns the partition's GPUs that the driver must limit: all except those of claims that only the library enforces."""
-        records = self._records(claims)
+        records = self._ledger.records_of(claims)
         ours = [record for record in records if record.enforcement is not Enforcement.LIBRARY]
         exempt = {share.gpu_uuid for record in records for share in record.vgpus} - {
             share.gpu_uuid for record in ours for share in record.vgpus
@@ -202,10 +203,7 @@ class DriverLimits:
         return set(gpus) - exempt if ours else set()
 
     def _enforcements(self, claims: Iterable[ClaimUid]) -> set[Enforcement]:
-        return {record.enforcement for record in self._records(claims)}
-
-    def _records(self, claims: Iterable[ClaimUid]) -> list[ClaimRecord]:
-        return [record for uid in claims if (record := self._ledger.records.get(uid)) is not None]
+        return {record.enforcement for record in self._ledger.records_of(claims)}
 
     def _container_cgroups(self, binding: Binding) -> list[Path]:
         cgroup = self._procfs.cgroup_directory(binding.cgroup, binding.runtime_id)
