@@ -254,12 +254,25 @@ async def test_node_name_gets_no_warning_in_a_workload_whose_pods_are_converted_
 async def test_maximum_is_read_only_in_the_annotations_of_a_claim_with_a_sized_share(validator):
     maximum = "manager.nvidia.com/max-memory"
     metadata = annotated(maximum, "16Gi")
-    unsized = [{"metadata": metadata, "spec": claim(a=asked)["spec"]} for asked in (devices("gpu-manager"), devices(cores="30"))]
+    whole = {"metadata": metadata, "spec": claim(a=devices("gpu-manager"))["spec"]}
 
     await check(validator, claims(metadata))
     await check(validator, [*pods(metadata), *claims(labelled(maximum, "16Gi"))], Mentions("no effect here", "resources.limits"))
-    await check(validator, [("resourceclaims", document) for document in unsized], Mentions("no share with an amount of memory"))
+    await check(validator, [("resourceclaims", whole)], Mentions("has no effect, because the claim requests no share"))
     await check(validator, claims(annotated("manager.nvidia.com/memory-max", "16Gi")), Mentions(f"did you mean {maximum}?"))
+
+
+@pytest.mark.parametrize("others", [{}, {"b": SHARE}], ids=["alone", "beside a sized share"])
+async def test_maximum_beside_a_share_of_all_memory_is_not_called_harmless(validator, others):
+    metadata = annotated("manager.nvidia.com/max-memory", "16Gi")
+    unsized = {"metadata": metadata, "spec": claim(a=devices(cores="30"), **others)["spec"]}
+
+    await check(
+        validator,
+        [("resourceclaims", unsized)],
+        "request a gets all memory of its GPU, so its pods cannot start if that exceeds the annotation "
+        "manager.nvidia.com/max-memory; request an amount of memory, or remove the annotation",
+    )
 
 
 async def test_changed_maximum_gets_a_warning_if_it_is_invalid_or_too_late(validator):

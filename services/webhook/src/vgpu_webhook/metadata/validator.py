@@ -97,8 +97,14 @@ class MetadataValidator:
         requests = list(chain(*self._cluster.read_requests(claim.get("spec") or {})))
         if review.operation == "UPDATE":  # a new claim is rejected instead
             yield from explain_maximum(claim, requests)
-        if not any(asked.kind is Kind.UNKNOWN or (asked.kind is Kind.SHARE and asked.memory) for asked in requests):
-            yield f"annotation {MAX_MEMORY} has no effect, because the claim has no share with an amount of memory; remove it"
+        if not any(asked.kind in (Kind.SHARE, Kind.UNKNOWN) for asked in requests):
+            yield f"annotation {MAX_MEMORY} has no effect, because the claim requests no share; remove it"
+        for asked in requests:
+            if asked.kind is Kind.SHARE and asked.memory is None:
+                yield (
+                    f"{asked.who} gets all memory of its GPU, so its pods cannot start if that exceeds the annotation "
+                    f"{MAX_MEMORY}; request an amount of memory, or remove the annotation"
+                )
 
     def _of_pod(self, pod: Document) -> Iterator[str]:
         metadata = _keys(pod)
