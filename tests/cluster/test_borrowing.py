@@ -151,7 +151,7 @@ def _our_writes(node: OneNode) -> list[str]:
 
 
 def _our_warnings(node: OneNode) -> list[str]:
-    """Returns those of pods. The node has one from the moment of the installation in which the library was still missing."""
+    """Returns those of pods."""
     events = node.cluster.api.get("/api/v1/events?fieldSelector=type=Warning,involvedObject.kind=Pod")["items"]
     return [
         f"{event['involvedObject']['kind']}/{event['involvedObject']['name']} {event['reason']}: {event['message']}"

@@ -13,6 +13,7 @@ from vgpu_simulator.node.daemons import read_page
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import DraBench
 from vgpu_testkit.dra.driver_limits import install_driver
+from vgpu_testkit.messages import Mentions
 from vgpu_testkit.node import stand_in
 
 _TAINT = "manager.nvidia.com/limits-not-kept"
@@ -54,6 +55,41 @@ async def test_shares_are_published_while_the_library_is_installed(
     os.rename(away, library)
     await server.until(lambda: tainted(server) == [])
     assert "\nvgpu_dra_shares_unavailable 0.0\n" in (await read_page(idle_bench.dra.debug_socket, "/metrics"))[1]
+
+
+def limits_events(server: ApiServer) -> list[tuple[str, str]]:
+    return [(event["type"], event["message"]) for event in server.events.of("Node") if event["reason"] == "VgpuLimitsNotKept"]
+
+
+async def test_new_node_warns_only_when_its_library_has_come_and_gone(idle_bench: DraBench, server: ApiServer) -> None:
+    library = idle_bench.node.manager_dir / "libvgpu-control.so"
+    staged = library.rename(f"{library}.new")
+    idle_bench.dra.environment["VGPU_GPU_POLL"] = "0.05"
+    idle_bench.dra.start()
+
+    await server.until(lambda: len(tainted(server)) == 8 and limits_events(server) != [])
+    staged.rename(library)
+    await server.until(lambda: tainted(server) == [])
+    waiting = (
+        "Normal",
+        "GPU shares are unavailable until the enforcement library is installed, which can take a few minutes on a new node; "
+        "see docs/operate/enforcement-library.md#if-the-library-is-missing-or-rejected",
+    )
+    assert limits_events(server) == [waiting]
+
+    library.unlink()
+    await server.until(lambda: len(limits_events(server)) == 2)
+    assert limits_events(server) == [waiting, ("Warning", Mentions(f"{library} is missing", "components/library-set"))]
+
+
+async def test_library_that_never_arrives_is_a_warning(idle_bench: DraBench, server: ApiServer) -> None:
+    (idle_bench.node.manager_dir / "libvgpu-control.so").unlink()
+    idle_bench.dra.timers["vgpu_dra.partitions.limits_watch:_INSTALL_S"] = 0.0
+    idle_bench.dra.start()
+
+    await server.until(lambda: limits_events(server) != [])
+
+    assert limits_events(server) == [("Warning", Mentions("libvgpu-control.so is missing", "components/library-set"))]
 
 
 async def test_pool_of_whole_gpus_reports_no_missing_library(idle_bench: DraBench, server: ApiServer, tmp_path: Path) -> None:

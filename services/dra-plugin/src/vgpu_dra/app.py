@@ -139,7 +139,14 @@ class App:
             pool_rules=self._pool.rules,
         )
         offer = NodeDevices(view, self._settings.offer, self._metrics)
-        control_plane = ControlPlane(claims_from, offer, self._metrics, plugin_devices=kubelet.plugin_devices, pool=self._pool)
+        control_plane = ControlPlane(
+            claims_from,
+            offer,
+            self._metrics,
+            plugin_devices=kubelet.plugin_devices,
+            pool=self._pool,
+            awaits_library=lambda: self._limits.awaits_library,
+        )
         return control_plane.claims, control_plane.pods, control_plane
 
     async def serve(self, stop: asyncio.Event) -> None:

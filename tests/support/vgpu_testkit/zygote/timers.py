@@ -59,6 +59,7 @@ _DEADLINES = (
     "vgpu_dra.claims.hardware.sharing:_TIMEOUT_S",
     "vgpu_dra.claims.pod_tracker:FETCH_S",
     "vgpu_dra.claims.upkeep:Housekeeping.serve.every_s",
+    "vgpu_dra.partitions.limits_watch:_INSTALL_S",
     "vgpu_dra.partitions.pod_resources_client:_LIST_TIMEOUT_S",
     "vgpu_dra.partitions.pod_resources_client:PAUSE_S",
     "vgpu_dra.slices.stack_check:_READ_TIMEOUT_S",

@@ -38,6 +38,40 @@ async def test_library_that_comes_and_goes_is_noticed_without_a_restart(node: Dr
     assert changes == [fault, None, fault]
 
 
+async def test_missing_library_is_awaited_for_five_minutes(node: DraTree) -> None:
+    watch = LimitsWatch(node.node.check_limits, Workers(), on_change=lambda: None, clock=lambda: node.now_s)
+    os.unlink(node.agent.library)
+    await watch.poll()
+
+    node.now_s += 299
+    assert watch.awaits_library
+    node.now_s += 1
+    assert (watch.awaits_library, watch.fault) == (False, Mentions("is missing"))
+
+
+async def test_invalid_library_is_not_awaited(node: DraTree) -> None:
+    watch = LimitsWatch(node.node.check_limits, Workers(), on_change=lambda: None)
+    os.truncate(node.agent.library, 0)
+
+    await watch.poll()
+
+    assert (watch.awaits_library, watch.fault) == (False, Mentions(str(node.agent.library)))
+
+
+async def test_library_that_arrives_before_the_driver_is_no_longer_missing(node: DraTree) -> None:
+    watch = LimitsWatch(node.node.check_limits, Workers(), on_change=lambda: None)
+    node.inventory = None
+    staged = f"{node.agent.library}.new"
+    os.rename(node.agent.library, staged)
+    await watch.poll()
+    assert watch.fault == Mentions("is missing")
+
+    os.rename(staged, node.agent.library)
+    await watch.poll()
+
+    assert watch.fault is None
+
+
 async def test_node_that_publishes_no_shares_needs_no_library(node: DraTree) -> None:
     watch = LimitsWatch(node.node.check_limits, Workers(), on_change=lambda: None)
     node.node.rules = replace(node.node.rules, has_shares=False)

@@ -8,7 +8,7 @@ from pathlib import Path, PurePath
 
 from vgpu_dra.library.probe import probe_library
 from vgpu_dra.library.verdicts import VerdictCache
-from vgpu_state.errors import PreconditionFailed, StorageFailed
+from vgpu_state.errors import PreconditionFailed, StorageFailed, VgpuError
 from vgpu_state.files.library import validate_preload_list
 from vgpu_state.layout import Layout
 
@@ -17,6 +17,7 @@ _INSTALL = (
     "install the library of vgpu-manager, built after 2026-07-29: add components/library-set "
     "(Helm: components.library-set=true), or see docs/operate/enforcement-library.md"
 )
+_NOT_INSTALLED = "the enforcement library is not installed on this node"
 _VERDICTS = VerdictCache(probe_library, clock=time.monotonic)
 
 
@@ -43,12 +44,18 @@ def accepted_digest(agent: Layout) -> str:
     return _VERDICTS.accepted_digest.hex()
 
 
+def reports_missing_file(error: VgpuError | None) -> bool:
+    """Returns whether `check` raised this error for a file that does not exist."""
+    # A class of its own would change the label `outcome` of the operations that fail with it.
+    return _NOT_INSTALLED in str(error)
+
+
 def _check_access(path: PurePath, *, bits: int) -> None:
     """Checks that the file exists and has all permission `bits`. A container's user may be its owner, or in its group."""
     try:
         status = os.stat(path)
     except FileNotFoundError as exc:
-        raise PreconditionFailed(f"{path} is missing: the enforcement library is not installed on this node; {_INSTALL}") from exc
+        raise PreconditionFailed(f"{path} is missing: {_NOT_INSTALLED}; {_INSTALL}") from exc
     except OSError as exc:
         raise StorageFailed(action="read", path=str(path), error=exc) from exc
     if status.st_mode & bits != bits:

@@ -15,7 +15,7 @@ from vgpu_daemon.api_outage import ApiOutage
 from vgpu_daemon.faults import Faults
 from vgpu_dra.claims.api import ApiClaims, ApiPods
 from vgpu_dra.events.api import ApiEvents
-from vgpu_dra.events.documents import COMPONENT, Reason
+from vgpu_dra.events.documents import COMPONENT, Reason, Severity
 from vgpu_dra.events.recorder import EventRecorder
 from vgpu_dra.metrics import Metrics
 from vgpu_dra.pools.allocations import ApiAllocations
@@ -37,16 +37,20 @@ from vgpu_state.claims import ClaimRecord
 from vgpu_state.ids import ClaimUid, NodeName
 
 _POLL_S = 5.0
+_AWAITING_LIBRARY = (
+    "GPU shares are unavailable until the enforcement library is installed, which can take a few minutes on a new node; "
+    "see docs/operate/enforcement-library.md#if-the-library-is-missing-or-rejected"
+)
 
 
 class ControlPlane:
     """The API server connection and everything that uses it. `node` is the name of this node's Node object.
 
     `plugin_devices` queries kubelet for the devices that pods have from device plugins, by resource. It returns None if that
-    fails.
+    fails. While `awaits_library` returns True, the missing library is no reason for a warning.
     """
 
-    def __init__(  # noqa: PLR0913 - the last three are keyword-only
+    def __init__(  # noqa: PLR0913 - the last four are keyword-only
         self,
         node: NodeName,
         offer: NodeDevices,
@@ -55,7 +59,9 @@ class ControlPlane:
         plugin_devices: Callable[[], Awaitable[Mapping[str, Collection[str]] | None]],
         pool: NodePool | None = None,
         api: KubeApi | None = None,
+        awaits_library: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._awaits_library = awaits_library
         self._node = node
         self._pool = pool
         self._api = api or KubeApi(partial(connect, user_agent=COMPONENT), outage=ApiOutage(metrics.registry))
@@ -198,12 +204,12 @@ class ControlPlane:
             faults = {
                 Reason.SLICES_REFUSED: self._publisher.fault,
                 Reason.OTHER_STACK: self._offer.fault,
-                Reason.LIMITS_NOT_KEPT: self.limits_fault,
+                Reason.LIMITS_NOT_KEPT: _AWAITING_LIBRARY if self.limits_fault and self._awaits_library() else self.limits_fault,
                 Reason.DYNAMIC_MIG_UNAVAILABLE: self._offer.mig_fault.reason,
                 Reason.CONFIGURATION_REJECTED: self._pool.fault if self._pool else None,
             }
             for reason, fault in reported.replace({reason: fault for reason, fault in faults.items() if fault}).items():
-                self.recorder.node(reason, fault)
+                self.recorder.node(reason, fault, Severity.NORMAL if fault == _AWAITING_LIBRARY else Severity.WARNING)
             await asyncio.sleep(_POLL_S)
 
     async def _follow_mig_manager(self) -> None:
