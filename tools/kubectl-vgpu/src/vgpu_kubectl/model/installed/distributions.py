@@ -53,14 +53,16 @@ _OPENSHIFT = Distribution(
 )
 _MICROK8S = Distribution(
     name="MicroK8s",
-    enable_nri=f"set disable = false in {_TABLE} of /var/snap/microk8s/current/args/containerd-template.toml, and restart "
-    "snap.microk8s.daemon-containerd",
+    enable_nri=f"set disable = false in {_TABLE} of /var/snap/microk8s/current/args/containerd-template.toml, adding the "
+    "table if it is missing, and restart the service snap.microk8s.daemon-containerd",
     wrong_paths=(_KUBELET_DIR,),
     remedy=f"add components/microk8s (Helm: components.microk8s=true): {_PAGE}",
 )
 _K0S = Distribution(
     name="k0s",
-    enable_nri=f"set disable = false in {_TABLE} of a file in /etc/k0s/containerd.d",
+    # Since 1.36, k0s does not start if a file there has `version = 2`.
+    enable_nri=f"set disable = false in {_TABLE} of a new file /etc/k0s/containerd.d/nri.toml, without a version line; k0s "
+    "then reloads containerd",
     wrong_paths=(_KUBELET_DIR,),
     remedy=f"unless you have moved kubelet to /var/lib/kubelet, add components/k0s (Helm: components.k0s=true): {_PAGE}",
 )
@@ -68,10 +70,10 @@ _AKS = Distribution(name="AKS", enable_nri=f"use Ubuntu 24.04 for the node pool:
 _K3S, _RKE2 = (
     Distribution(
         name=name,
-        enable_nri=f"upgrade {name} to a release with containerd 2, or enable NRI in your containerd template in "
-        f"/var/lib/rancher/{name.lower()}/agent/etc/containerd; then restart {name}",
+        enable_nri=f"set disable = false in {_TABLE} of your containerd template if you have one, or else of a new file "
+        f"/var/lib/rancher/{name.lower()}/agent/etc/containerd/config-v3.toml.d/nri.toml, and restart the service {services}",
     )
-    for name in ("k3s", "RKE2")
+    for name, services in (("k3s", "k3s or k3s-agent"), ("RKE2", "rke2-server or rke2-agent"))
 )
 
 _BY_IMAGE = {"Talos": _TALOS, "Bottlerocket": _BOTTLEROCKET, "Container-Optimized OS": _COS}
