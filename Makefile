@@ -13,7 +13,7 @@ SYFT := build/syft
 REQUIRE := @sh tests/check_requirements.sh
 
 .DEFAULT_GOAL := help
-.PHONY: help check has-compiler has-docker has-git has-helm one-node validator-image venv native demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-runner test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu budget-latency resize-time packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release pin-library check-library image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
+.PHONY: help check has-compiler has-docker has-git has-helm one-node validator-image venv native demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-runner test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu budget-latency resize-time test-benchmarks packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release pin-library check-library image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
 
 ##@ Try it
 
@@ -42,7 +42,7 @@ LOCAL_TESTS = $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not ren
 TESTS :=
 FAULT_TESTS := tests/system/faults tests/statemachine
 SIMULATOR_TESTS := $(addprefix tests/unit/,native kubelet runtime simulator demo placement)
-OTHER_SUITES := $(addprefix tests/,autoscalers browser cluster containerd images kueue nvidia prometheus schedulers vm)
+OTHER_SUITES := $(addprefix tests/,autoscalers benchmarks browser cluster containerd images kueue nvidia prometheus schedulers vm)
 test: has-compiler has-git $(READY) native  ## the tests that need no root, user namespaces or containerd, except those of test-faults and test-simulator (TESTS selects paths; WORKERS=4)
 	$(LOCAL_TESTS) $(or $(TESTS),$(addprefix --ignore ,$(FAULT_TESTS) $(SIMULATOR_TESTS) $(OTHER_SUITES)))
 
@@ -283,6 +283,9 @@ $(PLOT)/.ready: benchmarks/requirements.lock
 benchmark: $(READY) native $(PLOT)/.ready  ## latency and memory of a node with 500 claims, against their targets; results in build/benchmark (TABLE=short idles less)
 	PYTHONPATH=tests/support:benchmarks $(BIN)/python -m vgpu_benchmark build/benchmark $(TABLE)
 	$(PLOT)/bin/python benchmarks/plot.py build/benchmark/results.json build/benchmark/prepare.svg
+
+test-benchmarks: $(READY) native image-archives $(PLOT)/.ready  ## each benchmark with its smallest arguments (root, after `make containerd nvidia cluster helm`)
+	$(BIN)/python -m pytest -n 3 --dist worksteal -m benchmarks tests/benchmarks
 
 pod-start: $(READY) native nvidia image-archives  ## how long a pod with a share takes to start, beside an earlier commit (root; TABLE="--claims 50")
 	PYTHONPATH=tests/support $(BIN)/python benchmarks/pod_start.py $(TABLE)

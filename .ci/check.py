@@ -43,11 +43,24 @@ _AFFECTED = {
     "tools/hardware-check/": (f"{_PRODUCT} tests/unit/demo", "pip"),
     "deploy/": ("tests/architecture tests/compatibility/test_surface.py", "render prometheus images cluster"),
     "docs/": (_PAGES, "render cluster"),
+    "benchmarks/": (f"{_PYTHON} tests/unit/placement", "benchmarks cluster"),
     ".ci/": (f"{_PYTHON} {_ARCHITECTURE('ci')} {_ARCHITECTURE('check')}", ""),
     ".github/": (f"{_ARCHITECTURE('ci')} {_ARCHITECTURE('release_workflow')}", ""),
 }
 _FAST_SUITES = {"architecture", "compatibility", "contract", "statemachine", "system", "unit"}
-_OTHER_SUITES = {"autoscalers", "browser", "cluster", "containerd", "images", "kueue", "nvidia", "prometheus", "schedulers", "vm"}
+_OTHER_SUITES = {
+    "autoscalers",
+    "benchmarks",
+    "browser",
+    "cluster",
+    "containerd",
+    "images",
+    "kueue",
+    "nvidia",
+    "prometheus",
+    "schedulers",
+    "vm",
+}
 
 
 @dataclass(slots=True, kw_only=True)
