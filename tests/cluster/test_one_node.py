@@ -27,7 +27,7 @@ from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.shell import CommandFailed
 from vgpu_testkit.cluster.vgpu.nvidia_plugin import DAEMON_SETS, GPU, plain_pod, wait_allocatable, write_plugin_image
 from vgpu_testkit.cluster.vgpu.services import SLICES
-from vgpu_testkit.kubectl.live import wait_for_doctor
+from vgpu_testkit.kubectl.live import wait_for_doctor, wait_for_why
 from vgpu_testkit.used_machine.scene import GTX_1660, IMAGE, NODE, RTX_2070, TWO_CARDS, UsedMachine, Workload
 
 # All blocks of the pages. Those that start with an underscore need systemd, another distribution or the GPU Operator.
@@ -70,9 +70,12 @@ def test_node_without_a_plugin_runs_shares_through_a_power_cut_and_an_upgrade(no
         installed.import_build(node, builds.assemble(tmp_path / FIRST, FIRST))
         _install_beside_docker(node)
         assert "PASS short-form" in node.paste(SELF_TEST)
+        assert node.cluster.api.get("/api/v1/events?fieldSelector=type=Warning,reason=VgpuLimitsNotKept")["items"] == []
         _paste_twice(node, START_EXAMPLES)
         with _undisturbed(node, *SERVICES):
             _check_limits(node)
+            _check_desktop_keeps_its_memory(node)
+            _check_fourth_share_stays_pending(node)
             _check_only_a_size_with_room_is_applied(node)
             _check_wrong_card_stops_nothing(node)
         installed.fill_node(node)
@@ -112,6 +115,7 @@ def test_time_sliced_node_runs_shares_from_a_release_and_gets_its_plugin_back(re
             with pytest.raises(CommandFailed, match="Expected replicas to be 0"):
                 node.shell(ADD_SHARES.script.replace("memory=1Gi", "memory=7Gi"))
             _check_services_take_turns(node)
+            _check_fourth_share_stays_pending(node)
         installed.fill_node(node)
         with _undisturbed(node, "database", *SERVICES):
             node.paste(INSTALL)
@@ -220,7 +224,33 @@ def _check_services_take_turns(node: OneNode) -> None:
         wait_until(partial(_gets, node, name, 5312), f"{name} borrows all that no share has", timeout_s=420)
     with node.holding({"photos": 8192, "media": 8192}) as held_mib:
         assert held_mib == {"photos": 5312, "media": 1024}
+        with node.holding({"llm": 512}) as last_mib:
+            assert last_mib == {"llm": 512}
+            node.desktop.use(mib=938)  # all that the three have left of the card
+            with pytest.raises(MemoryError):
+                node.desktop.use(mib=939)
+            node.desktop.use(mib=600)
         wait_for_doctor(node.cluster, is_good=True)
+
+
+def _check_desktop_keeps_its_memory(node: OneNode) -> None:
+    """The ratio leaves it 935 MiB. The loan has no literal size here, because the self-test's shares are not lent yet."""
+    with node.holding({"llm": 512, "photos": 8192, "media": 8192}) as held_mib:
+        assert (held_mib["llm"], held_mib["photos"] > 512, held_mib["media"]) == (512, True, 1024)
+        node.desktop.use(mib=935)
+        node.desktop.use(mib=600)
+
+
+def _check_fourth_share_stays_pending(node: OneNode) -> None:
+    """It requests 1Mi more than the three shares leave of the installation's 6851Mi."""
+    container = {"name": "main", "image": IMAGE, "resources": {"limits": {"manager.nvidia.com/memory": "4804Mi"}}}
+    metadata = {"name": "fourth", "annotations": {"manager.nvidia.com/use-gpu": "RTX 2070"}}
+    node.cluster.api.create(PODS, {"metadata": metadata, "spec": {"containers": [container]}})
+
+    node.shell("kubectl wait pod/fourth --for=condition=PodScheduled=false --timeout=2m")
+    wait_for_why(node.cluster, "fourth", "4803Mi")
+    assert "nodeName" not in node.pods()["fourth"]["spec"]
+    kubectl(node.cluster, "delete", "pod", "fourth")
 
 
 def _gets(node: OneNode, name: str, mib: int) -> bool:
