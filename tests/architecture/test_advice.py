@@ -8,7 +8,7 @@ import re
 import pytest
 
 from vgpu_kubectl.commands.parser import cluster_parser
-from vgpu_kubectl.features.sizing.shapes import find_shape
+from vgpu_testkit.advice.shapes import find_shape
 from vgpu_testkit.surface import advice
 from vgpu_testkit.surface.advice import Message
 

@@ -22,17 +22,22 @@ def validate(value, *, strict): return (value, strict)
 POLL_S = 1
 def period(): return POLL_S
 """
+_METHODS = """
+def shout(handler, event): return handler.on_event(event.upper())
+length = property(lambda handler: len(handler.prefix))
+"""
 _ENTRIES = (
     "Ear=EventHandler judge=validate LOOK_S=POLL_S EventHandler.heard=on_event EventHandler.rests=is_idle "
-    "Ratio=fractions:Fraction"
+    "Ratio=fractions:Fraction EventHandler.shout=renamed_methods:shout EventHandler.length=renamed_methods:length"
 )
 
 
 @pytest.fixture(params=["directory", "zip file"])
 def sample(request, tmp_path, monkeypatch):
+    (tmp_path / "renamed_methods.py").write_text(_METHODS)
+    monkeypatch.syspath_prepend(tmp_path)
     if request.param == "directory":
         (tmp_path / "renamed_sample.py").write_text(_SOURCE)
-        monkeypatch.syspath_prepend(tmp_path)
     else:
         with zipfile.ZipFile(tmp_path / "plugin.zip", "w") as archive:
             archive.writestr("renamed_sample.py", _SOURCE)
@@ -41,6 +46,7 @@ def sample(request, tmp_path, monkeypatch):
     importer.install()
     yield importlib.import_module("renamed_sample")
     del sys.modules["renamed_sample"]
+    sys.modules.pop("renamed_methods", None)
 
 
 def test_old_names_import_pass_isinstance_and_accept_their_keywords(sample):
@@ -87,3 +93,10 @@ def test_old_names_work_in_the_first_module_that_a_program_imports(package):
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
 
     assert (done.stdout, done.stderr) == ("found\n", "")
+
+
+def test_a_method_of_another_module_is_imported_at_its_first_use(sample):
+    assert "renamed_methods" not in sys.modules
+
+    assert (sample.Ear(prefix="got ").shout("xid"), sample.Ear(prefix="ab").length) == ("got XID", 2)
+    assert sample.EventHandler.shout is sys.modules["renamed_methods"].shout

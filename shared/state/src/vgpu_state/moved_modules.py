@@ -46,7 +46,10 @@ MOVES = {
         f"vgpu_kubectl.features.advice.{name}": f"vgpu_kubectl.features.sizing.{name}"
         for name in ("changes", "lasting", "sizes", "strategies")
     },
+    "vgpu_kubectl.features.advice.competitors": "vgpu_kubectl.features.sizing.facts",
     "vgpu_kubectl.features.advice.rollout": "vgpu_kubectl.features.deprecated.rollout",
+    "vgpu_kubectl.features.diagnosis.old_driver": "vgpu_kubectl.features.diagnosis.first_call",
+    "vgpu_kubectl.features.diagnosis.registration": "vgpu_kubectl.features.diagnosis.first_call",
     "vgpu_kubectl.model.devices.mig": "vgpu_kubectl.model.objects.mig",
     "vgpu_kubectl.model.devices.plugin_resources": "vgpu_kubectl.model.objects.plugin_resources",
     **{
@@ -61,10 +64,12 @@ MOVES = {
     "vgpu_kubectl.features.installation.workloads": "vgpu_kubectl.model.installed.workloads",
     "vgpu_kubectl.features.recommend.pool": "vgpu_kubectl.features.deprecated.pool",
     "vgpu_kubectl.features.resize.policy.size": "vgpu_kubectl.features.sizing.sizes",
+    "vgpu_kubectl.features.resize.policy.wanted": "vgpu_kubectl.features.sizing.sizes",
     "vgpu_kubectl.features.resize.sizing": "vgpu_kubectl.features.deprecated.resize.sizing",
     "vgpu_kubectl.features.why.budgets": "vgpu_kubectl.features.deprecated.budgets",
     "vgpu_kubectl.features.why.namespace": "vgpu_kubectl.features.why.tenant",
     "vgpu_kubectl.features.why.nodes": "vgpu_kubectl.features.deprecated.nodes",
+    "vgpu_kubectl.features.why.pool.room": "vgpu_kubectl.features.deprecated.share_pool",
     "vgpu_kubectl.features.why.requests": "vgpu_kubectl.model.requests",
     "vgpu_kubectl.features.why.sizing": "vgpu_kubectl.features.deprecated.prediction",
     "vgpu_kubectl.features.why.told": "vgpu_kubectl.model.events",

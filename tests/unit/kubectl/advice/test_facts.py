@@ -6,12 +6,12 @@ import pytest
 
 from vgpu_kubectl.features.sizing.facts import Facts
 from vgpu_kubectl.features.sizing.lasting import find_controller
-from vgpu_kubectl.features.sizing.peaks import Floor, floor_of, measured_peak
+from vgpu_kubectl.features.sizing.peaks import floor_of, measured_peak
 from vgpu_kubectl.features.sizing.replicas import template_of
 from vgpu_kubectl.features.sizing.room import Allowance, GpuRoom, plan_growth
-from vgpu_kubectl.features.sizing.shapes import find_shape
-from vgpu_kubectl.features.sizing.sizes import Size
+from vgpu_kubectl.features.sizing.sizes import RequestedTotals, Size
 from vgpu_state.usage import DeviceUsage
+from vgpu_testkit.advice.shapes import find_shape
 from vgpu_testkit.kubectl.in_process import opened_api
 from vgpu_testkit.kubectl.recommending import DAY, GIB, Shares
 from vgpu_testkit.kubectl.terminal import USE
@@ -37,7 +37,7 @@ USED = DeviceUsage(
 def test_floor_needs_a_complete_measurement_of_every_pod(other, is_oversubscribed, gib, cores):
     peaks = [measured_peak(USED, is_oversubscribed=False), measured_peak(other, is_oversubscribed=is_oversubscribed)]
 
-    assert floor_of(peaks) == Floor(memory_bytes=gib and gib * GIB, cores_percent=cores)
+    assert floor_of(peaks) == RequestedTotals(memory_bytes=gib and gib * GIB, cores_percent=cores)
 
 
 @pytest.mark.parametrize(
@@ -46,8 +46,8 @@ def test_floor_needs_a_complete_measurement_of_every_pod(other, is_oversubscribe
 )
 def test_growth_takes_what_is_free_unless_that_is_too_little(free_gib, free_percent, budget_gib, gib):
     free = Size(memory_bytes=(free_gib or 0) * GIB, cores_percent=free_percent)
-    room = free_gib and GpuRoom(node="node-a", gpu=0, total_bytes=80 * GIB, free=free, holders={})
-    budget = budget_gib and Allowance(name="the budget", free_bytes=budget_gib * GIB)
+    room = free_gib and GpuRoom(node="node-a", gpu=0, free=free, holders={})
+    budget = budget_gib and Allowance(free_bytes=budget_gib * GIB)
     held, wanted = (Size(memory_bytes=size * GIB, cores_percent=10) for size in (8, 12))
 
     assert plan_growth(held, wanted, least_bytes=10 * GIB, room=room, budget=budget) == replace(held, memory_bytes=gib * GIB)
@@ -55,11 +55,11 @@ def test_growth_takes_what_is_free_unless_that_is_too_little(free_gib, free_perc
 
 def test_room_names_the_other_holders_and_subtracts_a_desktop(terminal):
     shares = Shares(terminal)
-    pod, _ = shares.add("llm", gib=8)
+    shares.add("llm", gib=8)
     shares.add("train", gib=60, namespace="team-b")
 
     with opened_api(terminal) as api:
-        room = Facts(api, "default").room(pod, 3, USE)
+        room = Facts(api, "default").room("node-a", 3, USE)
 
     assert room.describe("default/llm") == [
         "GPU 3 of node-a has 11Gi free",
@@ -89,7 +89,7 @@ def test_larger_template_must_suit_the_autoscaler_and_the_quota(terminal):
     ]
 
     with opened_api(terminal) as api:
-        assert Facts(api, "default").explain_larger_template(pod, find_controller(api, pod), 6 * GIB) == [
+        assert list(Facts(api, "default").explain_larger_template(pod, find_controller(api, pod), 6 * GIB)) == [
             "an autoscaler can raise it to 3 replicas, and each of them needs room for that size",
             "the ResourceQuota api has 2Gi left, and the new pods need 6Gi more, so raise it first",
         ]

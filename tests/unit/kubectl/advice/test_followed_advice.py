@@ -8,9 +8,9 @@ from random import Random
 
 import pytest
 
-from vgpu_kubectl.features.sizing.shapes import find_shape
 from vgpu_testkit.advice.clusters import ROLLING, random_cluster
 from vgpu_testkit.advice.model import Card, Model, Service, parse_mib
+from vgpu_testkit.advice.shapes import find_shape
 from vgpu_testkit.advice.view import commands_in, run_plugin
 from vgpu_testkit.used_machine.scene import RTX_2070
 

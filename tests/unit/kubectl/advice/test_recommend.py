@@ -119,7 +119,9 @@ def test_claim_that_holds_all_compute_grows_only_with_a_restart(shares):
     shares.add(gib=8, peak_gib=8, cores=100, compute_peak_percent=90)
 
     assert shares.advice()["notebook"][3] == [
-        "use a copy of ResourceClaim notebook with `memory: 10Gi`, and recreate pod notebook"
+        Mentions(
+            "use a copy of ResourceClaim notebook with `memory: 10Gi`, and recreate pod notebook", "72Gi free, but no compute"
+        )
     ]
 
 
@@ -231,7 +233,9 @@ def test_share_that_fills_its_card_and_fails_learns_of_a_larger_one(shares):
     shares.add(gib=80, peak_gib=79.9, log="CUDA error: out of memory. Tried to allocate 6.00 GiB.")
 
     assert shares.advice()["notebook"][3] == [
-        Mentions("GPU 3 of node-a has 0Mi free", "GPU 0 of node-b has 140Gi free, but only a new")
+        Mentions(
+            "`memory: 140Gi`, and recreate pod", "GPU 3 of node-a has 0Mi free", "GPU 0 of node-b has the most free memory, 140Gi"
+        )
     ]
 
 
@@ -406,7 +410,7 @@ def test_share_that_only_the_budget_holds_back_could_borrow(shares):
         "  api: make room for 47Gi.",
         "    GPU 3 of node-a has 40Gi free.",
         "    The namespace's GPU budget has 3Gi left.",
-        "    It could borrow that free memory with `manager.nvidia.com/max-memory: 47Gi`.",
+        "    It could borrow that free memory with `manager.nvidia.com/max-memory: 47Gi`: docs/use/borrowing.md",
     ]
 
 

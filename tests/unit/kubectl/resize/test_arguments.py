@@ -25,7 +25,7 @@ def test_valid_value_is_parsed(words: str, name: str, value: object) -> None:
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        ("resize team/notebook", "such as deployment/NAME, and -n for another namespace"),
+        ("resize team/notebook", "such as deployment/NAME; use -n for a namespace"),
         ("resize deployment/a,b", "is not a valid name of a Deployment"),
         ("detach deployment/web", "use NAME or pod/NAME, and -n for another namespace"),
         ("resize a,b=c", "argument pod"),

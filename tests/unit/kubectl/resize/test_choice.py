@@ -18,7 +18,7 @@ from vgpu_kubectl.features.resize.policy.plan import (
 from vgpu_kubectl.features.resize.policy.size import Size
 from vgpu_kubectl.features.resize.policy.target import Extension, Phase, Share, Target
 from vgpu_kubectl.features.resize.policy.usage import MemoryUse
-from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
+from vgpu_kubectl.features.sizing.sizes import RequestedTotals
 from vgpu_kubectl.transport.errors import Rejected
 from vgpu_state.units import GIB
 from vgpu_testkit.kubectl.resizing import notebook
@@ -130,10 +130,10 @@ def test_closest_size_is_not_advised_if_replacing_an_extension_exceeds_the_budge
     assert (error.advised and error.advised.size) == advised
 
 
-def test_tainted_gpu_gets_no_advice_to_resize_twice():
-    message = str(_no_room(_share(4), 6, free=Unavailable(0, 0, "it has a taint")))
+def test_tainted_gpu_gets_the_sizes_that_need_no_room():
+    error = _no_room(_share(4), 6, free=Unavailable(0, 0, "it has a taint"), use=MemoryUse(used_bytes=GIB))
 
-    assert (message, "resize twice" in message) == (Mentions("it has a taint", "only delete"), False)
+    assert str(error) == Mentions("it has a taint", "they need no room: `--memory 4Gi --cores 20`")
 
 
 def test_no_smaller_size_is_advised_if_the_own_claim_has_all_compute():
@@ -155,8 +155,8 @@ def test_only_the_obstacles_that_exclude_the_size_are_named():
     [
         (_share(1), 20, FULL, ["no room", "deviceCoresRatio", "try a smaller size"]),
         (_share(1), 20, unavoidable("denied"), ["denied"]),
-        (_share(4), 6, FULL, ["no room", "cannot be modified", "resize twice", "only delete"]),
-        (_share(*[1] * 8), 13, unavoidable("denied"), ["denied", "at most 8 extensions", "only delete"]),
+        (_share(4), 6, FULL, ["no room", "cannot be modified", "only deletes"]),
+        (_share(*[1] * 8), 13, unavoidable("denied"), ["denied", "at most 8 extensions", "only deletes"]),
     ],
     ids=["growth", "policy", "shrink", "most extensions"],
 )
@@ -174,7 +174,7 @@ def test_advice_without_room_suits_the_change(share, gib, obstacle, lines):
         ((4, 4), None, "resize twice: first `--memory 8Gi --cores 21`"),
     ],
 )
-def test_detour_below_the_goal_has_a_condition_if_the_usage_is_unknown(gib, used_bytes, start):
+def test_deprecated_detour_below_the_goal_has_a_condition_if_the_usage_is_unknown(gib, used_bytes, start):
     wanted = RequestedTotals(6 * GIB, None)
     choice = StepChooser(share=_share(*gib), wanted=wanted, obstacles=(FULL,), use=MemoryUse(used_bytes=used_bytes))
 
@@ -183,15 +183,22 @@ def test_detour_below_the_goal_has_a_condition_if_the_usage_is_unknown(gib, used
     assert advice.startswith(start)
 
 
-def test_detour_releases_enough_room_for_one_way_to_the_goal():
+def test_deprecated_detour_releases_enough_room_for_one_way_to_the_goal():
     choice = StepChooser(share=_share(1, 8), wanted=RequestedTotals(10 * GIB, 22), obstacles=(FULL,))
 
     assert choice.detour(_size(10, 22)) == _size(5, 21)
 
 
-@pytest.mark.parametrize(("used_gib", "smallest"), [(1, "--memory 11Gi --cores 23"), (12, "--memory 12Gi --cores 21")])
-def test_sizes_that_only_delete_are_the_eight_nearest_that_fit_the_usage(used_gib, smallest):
-    use = MemoryUse(used_bytes=used_gib * GIB)
+@pytest.mark.parametrize(
+    ("use", "smallest"),
+    [
+        (MemoryUse(used_bytes=GIB), "--memory 11Gi --cores 23"),
+        (MemoryUse(used_bytes=12 * GIB), "--memory 15Gi --cores 23"),
+        (MemoryUse(used_bytes=GIB, peak_bytes=12 * GIB), "--memory 15Gi --cores 23"),
+        (MemoryUse(), "--memory 18Gi --cores 23"),
+    ],
+)
+def test_sizes_that_only_delete_are_the_eight_nearest_that_cover_the_peak_with_its_margin(use, smallest):
     choice = StepChooser(share=_share(1, 2, 4, 8), wanted=RequestedTotals(18 * GIB, 23), use=use)
 
     (advice,) = choice.explain_smaller_sizes(_size(18, 23))

@@ -113,7 +113,7 @@ def test_impossible_resize_is_rejected(target: Target, gib: float, cores: int | 
     ("target", "free", "message"),
     [
         (_target(), Size(GIB, 30), "only 1Gi and 30 % of the compute are unallocated.*closest size that fits is `--memory 5Gi`$"),
-        (_target(_A, _B), Size(0, 9), "no room: `--memory 4Gi --cores 20` or `--memory 8Gi --cores 21` or `--memory 12Gi"),
+        (_target(_A, _B), Size(0, 9), "no size that only deletes extensions is known to be enough"),
         (_target(cores=100), Size(70 * GIB, 0), "the pod's own claim has all of the compute"),
     ],
 )

@@ -34,7 +34,7 @@ REQUIRED: Object = {"requiredDuringSchedulingIgnoredDuringExecution": [{"labelSe
 
 def of_workload(pod: Object, revision: str, kind: str = "ReplicaSet", name: str = "web") -> Object:
     label, owner = ("pod-template-hash", f"{name}-{revision}") if kind == "ReplicaSet" else ("controller-revision-hash", name)
-    pod["metadata"] |= {"labels": {label: revision}, "ownerReferences": [{"kind": kind, "name": owner}]}
+    pod["metadata"] |= {"labels": {label: revision}, "ownerReferences": [{"kind": kind, "name": owner, "controller": True}]}
     return pod
 
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from vgpu_kubectl.features.sizing.shapes import find_shape
 from vgpu_state.usage import ContainerUsage, DeviceUsage, NodeUsage, PhysicalGpuUsage, encode_usage
+from vgpu_testkit.advice.shapes import find_shape
 from vgpu_testkit.kubectl.documents import claim, our_pod, share_device, slice_of, waiting_claim
 from vgpu_testkit.kubectl.mixed import MixedCluster
 from vgpu_testkit.kubectl.program import proxied
@@ -109,7 +109,7 @@ def test_move_to_a_larger_gpu_is_named_in_words(terminal, kind, has_risk):
     text, commands = card.advise("web-0")
 
     assert text == Mentions("GPU 1 of node-a has the most free memory, 40Gi", f"in {kind.lower()}/web, set `{MEMORY}: 15Gi`")
-    assert (commands, "risk: a running pod stops first" in text) == ([], has_risk)
+    assert (commands, "a running pod stops first" in text) == ([], has_risk)
 
 
 @pytest.mark.parametrize(("other_gib", "advice"), [(60, f"set `{MEMORY}: 20Gi`"), (36, "needs more room first")])
@@ -284,7 +284,8 @@ def test_old_pod_holds_what_a_resize_has_added(terminal, gpu_gib, budget):
     card.update(10)
     assert card.advise("new") == (Mentions("does not hold all that the new one needs"), [])
 
-    extension, _ = extension_of_notebook("more", gib=2, cores=1)
+    extension, companion = extension_of_notebook("more", gib=2, cores=1)
+    card.objects["pods"].append(companion)
     extension["spec"]["devices"]["config"] = [config_entry(pod="old", pod_uid=UID, container="main")]
     extension["status"]["allocation"]["devices"]["results"][0]["device"] = "vgpu-0"
     card.objects["resourceclaims"].append(extension)
@@ -296,8 +297,8 @@ def with_waiting_pod(card):
     card.pending("batch", 10, NO_ROOM)["metadata"]["namespace"] = "team-b"
 
 
-def with_more_cpu(card):
-    card.objects["pods"][-1]["spec"]["containers"][0]["resources"]["requests"] = {"cpu": "4"}
+def with_host_port(card):
+    card.objects["pods"][-1]["spec"]["containers"][0]["ports"] = [{"hostPort": 80}]
 
 
 def with_operator(card):
@@ -310,7 +311,7 @@ def with_operator(card):
     [
         (with_waiting_pod, "(pending now: team-b/batch)"),
         (Card.hide, "risk"),
-        (with_more_cpu, "risk"),
+        (with_host_port, "risk"),
         (with_operator, "through inferenceservice/llm; risk"),
     ],
 )
@@ -338,6 +339,19 @@ def test_strategy_is_not_offered_to_a_rollout_that_grows(terminal, is_tenant):
     text, commands = card.advise("new")
 
     assert ("resize the old pods" in text, "maxSurge" in text, commands) == (True, False, [])
+
+
+def test_strategy_is_no_command_if_the_new_pod_lacks_cpu_in_the_place_of_the_old(terminal):
+    card = Card(terminal, 80)
+    card.set_budget(memory="20Gi")
+    card.run("old", 16, card.web(16))
+    resources = card.update(16)["spec"]["containers"][0]["resources"]
+    card.objects["nodes"][0]["status"]["allocatable"]["cpu"] = "2"
+    assert card.advise("new")[1] == [PATCH]
+
+    resources["requests"] = {"cpu": "4"}
+
+    assert card.advise("new")[1] == []
 
 
 def test_strategy_is_not_offered_to_a_rollout_below_the_peak(terminal):

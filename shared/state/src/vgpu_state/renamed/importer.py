@@ -47,11 +47,27 @@ def _entries(module_name: str) -> dict[str, str]:
 def _add_old_names(module: ModuleType) -> None:
     for old, new in _entries(module.__name__).items():
         class_name, _, method = old.rpartition(".")
-        if class_name:
+        if class_name and ":" in new:
+            setattr(getattr(module, class_name), method, _MovedMethod(method, new))
+        elif class_name:
             _add_old_method(getattr(module, class_name), old=method, new=new)
         elif ":" not in new:
             setattr(module, old, getattr(module, new))
     module.__class__ = _RenamedModule
+
+
+class _MovedMethod:
+    """A method or property that is now in another module. Its first use imports that, and puts the real one in its place."""
+
+    def __init__(self, name: str, source: str) -> None:
+        self._name = name
+        self._source = source
+
+    def __get__(self, instance: object, owner: type[Any]) -> object:
+        path, _, name = self._source.partition(":")
+        member = getattr(importlib.import_module(path), name)
+        setattr(owner, self._name, member)
+        return member.__get__(instance, owner)
 
 
 def _add_old_method(owner: type[Any], *, old: str, new: str) -> None:

@@ -1,13 +1,14 @@
 """The table of released names that have been renamed or moved to another module. `importer` keeps them working."""
 
 _KUBECTL_ADAPTERS = "vgpu_kubectl.features.deprecated.adapters"
+_KUBECTL_METHODS = "vgpu_kubectl.features.deprecated.methods"
 _KUBECTL_PREDICTION = "vgpu_kubectl.features.deprecated.prediction"
 _KUBECTL_SIZING = "vgpu_kubectl.features.deprecated.sizing"
 
 
 def _moved(module: str, names: str) -> str:
-    """Returns the entry for names that are now in `module`."""
-    return " ".join(f"{name}={module}:{name}" for name in names.split())
+    """Returns the entry for names that are now in `module`. A method, given as CLASS.NAME, is a function there."""
+    return " ".join(f"{name}={module}:{name.rpartition('.')[2]}" for name in names.split())
 
 
 RENAMES: dict[str, str] = {
@@ -141,11 +142,13 @@ RENAMES: dict[str, str] = {
     + _moved(_KUBECTL_ADAPTERS, "find_lasting_change for_cluster"),
     "vgpu_kubectl.features.sizing.changes": _moved("vgpu_kubectl.output.commands", "with_flags"),
     "vgpu_kubectl.features.advice.budgets": _moved(_KUBECTL_ADAPTERS, "exact_charges"),
+    "vgpu_kubectl.features.advice.risks": _moved(f"{_KUBECTL_PREDICTION}.state", "workloads_of"),
     "vgpu_kubectl.features.deprecated.budgets": _moved(
         "vgpu_kubectl.features.advice.budgets", "ChargeCalculator charged_claims exact_charges parse_budgets sum_charges"
     ),
     "vgpu_kubectl.features.deprecated.rollout": _moved(_KUBECTL_SIZING, "NEEDS_BUDGET plan_room"),
     "vgpu_kubectl.features.diagnosis.limits": _moved(f"{_KUBECTL_PREDICTION}.reading", "find_view"),
+    "vgpu_kubectl.features.diagnosis.out_of_memory": _moved(_KUBECTL_ADAPTERS, "plan_memory_bytes"),
     "vgpu_kubectl.features.diagnosis.pod": "reading_once=with_diagnosis_cache",
     "vgpu_kubectl.features.diagnosis.shares": _moved("vgpu_kubectl.features.diagnosis.growth", "explain_growth"),
     "vgpu_kubectl.features.doctor.finding": "REINSTALL=vgpu_kubectl.model.installed.workloads:REINSTALL named=join_names",
@@ -183,12 +186,13 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.features.resize.lasting": f"{_moved(_KUBECTL_SIZING, 'read_budget')} "
     "find_change=vgpu_kubectl.features.deprecated.resize.lasting:find_change",
     "vgpu_kubectl.features.resize.policy.capacity": "ASK=DRY_RUN_ADVICE Free=FreeCapacity",
-    "vgpu_kubectl.features.resize.policy.choice": "Choice=StepChooser listed=format_with_details",
+    "vgpu_kubectl.features.resize.policy.choice": "Choice=StepChooser listed=format_with_details "
+    + _moved(_KUBECTL_METHODS, "StepChooser.detour StepChooser.explain_detour"),
     "vgpu_kubectl.features.resize.policy.obstacles": "NotAdded=ExtensionRejected",
-    "vgpu_kubectl.features.resize.policy.plan": _moved(_KUBECTL_ADAPTERS, "plan_attach"),
+    "vgpu_kubectl.features.resize.policy.plan": _moved(_KUBECTL_ADAPTERS, "plan_attach plan_resize"),
     "vgpu_kubectl.features.resize.policy.progress": "judge_waiting=describe_wait",
-    "vgpu_kubectl.features.sizing.sizes": "GIB=vgpu_state.units:GIB MIB=vgpu_state.units:MIB memory_quantity=format_quantity",
-    "vgpu_kubectl.features.resize.policy.wanted": "Wanted=RequestedTotals",
+    "vgpu_kubectl.features.sizing.sizes": "GIB=vgpu_state.units:GIB MIB=vgpu_state.units:MIB memory_quantity=format_quantity "
+    "Wanted=RequestedTotals " + _moved(_KUBECTL_METHODS, "Size.amount"),
     "vgpu_kubectl.features.selftest.offers": "NotRunning=ProbeNotRunning",
     "vgpu_kubectl.features.selftest.policy.attach_checks": "judge_attached=validate_attached judge_closed=validate_closed",
     "vgpu_kubectl.features.selftest.policy.cuda_checks": "judge_log=validate_log",
@@ -219,7 +223,7 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.features.why.devices.dynamic_mig": "closing_taints=blocking_taints explain_all=explain_allocation_mode_all",
     "vgpu_kubectl.features.why.devices.words": "listed=vgpu_kubectl.output.lists:listed",
     "vgpu_kubectl.features.why.pending": "judge_pending=evaluate_pending",
-    "vgpu_kubectl.features.why.placement": "NOBODY=NO_HOLDERS "
+    "vgpu_kubectl.features.why.placement": f"NOBODY=NO_HOLDERS {_moved(_KUBECTL_METHODS, 'Placement.fill Placement.only_on')} "
     + _moved("vgpu_kubectl.features.deprecated.placement", "by_node fit_together fits room"),
     "vgpu_kubectl.features.why.reading": _moved(f"{_KUBECTL_PREDICTION}.reading", "find_cluster_state"),
     "vgpu_kubectl.features.why.resources": _moved("vgpu_kubectl.features.why.pool.offers", "explain_share"),
@@ -227,6 +231,7 @@ RENAMES: dict[str, str] = {
         "vgpu_kubectl.features.deprecated.shares", "explain_classic explain_requests explain_words"
     ),
     "vgpu_kubectl.features.why.snapshot": "Holding=AllocatedClaim",
+    "vgpu_kubectl.features.why.tenant.quotas": _moved(f"{_KUBECTL_PREDICTION}.quotas", "quota_amount quota_usage"),
     "vgpu_kubectl.features.why.tenant.remedies": _moved(
         f"{_KUBECTL_PREDICTION}.remedies", "explain_oversized largest_size resize smaller_share stop_predecessors validate_share"
     ),

@@ -63,7 +63,7 @@ def sum_charges(
     """
     taken: defaultdict[str, Amount] = defaultdict(Amount)
     notes: dict[str, str] = {}
-    known = _VisibleSizes(gpus, classes, slices)
+    known = ChargeCalculator(classes, slices, gpus)
     for claim in claims:
         namespace, known.doubt = claim["metadata"]["namespace"], ""
         taken[namespace] += known.charge(claim)
@@ -76,39 +76,34 @@ def sum_charges(
 
 
 class ChargeCalculator:
-    """Computes what the webhook charges for claims. `slices` are read only if a charge depends on the size of a GPU."""
+    """Computes what the webhook charges for claims. `slices` are read only if a charge depends on the size of a GPU.
 
-    def __init__(self, classes: DeviceClassIndex, slices: Iterable[Document] = ()) -> None:
-        self._sizes = _VisibleSizes((), classes, slices)
+    It implements `vgpu_kube.budgets.GpuSizes` with what the user can see, and sets `doubt` if the webhook's result may differ.
+    """
 
-    def exact(self, claims: Iterable[Document]) -> list[Amount] | None:
-        """Returns the charge for each claim, or None if the user cannot see the size of a GPU that it depends on."""
-        self._sizes.doubt = ""
-        amounts = list(map(self._sizes.charge, claims))
-        return None if self._sizes.doubt else amounts
-
-    def has_one_size(self, claims: Iterable[Document]) -> bool:
-        """Returns whether each pending claim is charged the same, whichever devices it is allocated."""
-        pending = (claim for claim in claims if not is_allocated(claim))
-        requests = (request for claim in pending for request in parse_requests(claim))
-        return all(len(request) == 1 and self._sizes.has_one_size(request[0]) for request in requests)
-
-
-class _VisibleSizes:
-    """Implements `vgpu_kube.budgets.GpuSizes` with what the user can see. It sets `doubt` if the webhook's result may differ."""
-
-    def __init__(self, gpus: Sequence[Gpu], classes: DeviceClassIndex, slices: Iterable[Document]) -> None:
+    def __init__(self, classes: DeviceClassIndex, slices: Iterable[Document] = (), gpus: Sequence[Gpu] = ()) -> None:
         self.doubt = ""
         self._classes = classes
         self._slices = slices
         self._whole = {(gpu.node, f"gpu-{gpu.number}"): gpu.memory_bytes for gpu in gpus if gpu.uuid}
         self._reported: dict[tuple[str, str], Amount] = {}
 
+    def exact(self, claims: Iterable[Document]) -> list[Amount] | None:
+        """Returns the charge for each claim, or None if the user cannot see the size of a GPU that it depends on."""
+        self.doubt = ""
+        amounts = list(map(self.charge, claims))
+        return None if self.doubt else amounts
+
+    def has_one_size(self, claims: Iterable[Document]) -> bool:
+        """Returns whether each pending claim is charged the same, whichever devices it is allocated."""
+        requests = (request for claim in claims if not is_allocated(claim) for request in parse_requests(claim))
+        return all(len(request) == 1 and self._has_one_size(request[0]) for request in requests)
+
     def charge(self, claim: Document) -> Amount:
         self._reported = dict(_reported_sizes(claim))
         return claim_amount(claim, self)
 
-    def has_one_size(self, asked: RequestedDevices) -> bool:
+    def _has_one_size(self, asked: RequestedDevices) -> bool:
         if sizes.has_fixed_size(asked):
             return True
         devices = (device for device in self._hardware.devices if device.kind is asked.kind and device.may_match(asked.selectors))

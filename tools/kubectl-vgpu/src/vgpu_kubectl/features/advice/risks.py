@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 
 from vgpu_kube import fields
@@ -21,6 +22,7 @@ MAY_NOT_START = "so a new pod may not start"
 # It precedes the command that labels a node for vgpu-manager.
 SECOND_STACK = "two stacks would allocate the same GPUs (docs/migrate/coexistence.md), so if no other serves that node"
 _MAX_NAMED = 3
+_SCHEDULED_JOB = re.compile(r"(.+)-[0-9]{8}")  # A CronJob appends the minutes since 1970 to its name.
 
 
 class Competitors:
@@ -28,11 +30,11 @@ class Competitors:
 
     def __init__(self, pods: Iterable[Document]) -> None:
         waiting = sorted(filter(_waits_for_gpu, pods), key=_queue_order)
-        self._pods = [(pod["metadata"]["namespace"], pod["metadata"]["name"], workloads_of(pod)) for pod in waiting]
+        self._pods = [(pod["metadata"]["namespace"], pod["metadata"]["name"], owner_of(pod)) for pod in waiting]
 
     def of(self, namespace: str, workload: str) -> list[str]:
         """Returns "namespace/name" of each, in the scheduler's order. Omits the pods of `workload`, such as "deployment/web"."""
-        return [f"{within}/{name}" for within, name, owners in self._pods if within != namespace or workload not in owners]
+        return [f"{within}/{name}" for within, name, owner in self._pods if not owner or (within, owner) != (namespace, workload)]
 
 
 def respect_manager(document: Document | None, edit: str, command: str) -> tuple[str, str]:
@@ -67,8 +69,13 @@ def _queue_order(pod: Document) -> tuple[int, str]:
     return -(pod["spec"].get("priority") or 0), pod["metadata"].get("creationTimestamp") or ""
 
 
-def workloads_of(pod: Document) -> set[str]:
-    """Returns the pod's owners and their Deployments. A Deployment names its ReplicaSets NAME-REVISION, so none is read."""
-    revision = fields.labels(pod).get("pod-template-hash")
-    owners = {f"{owner['kind'].lower()}/{owner['name']}" for owner in pod["metadata"].get("ownerReferences") or ()}
-    return owners | {owner.replace("replicaset/", "deployment/").removesuffix(f"-{revision}") for owner in owners}
+def owner_of(pod: Document) -> str:
+    """Returns the pod's workload, such as "deployment/web", or "" for a bare pod. It reads no other object."""
+    if (owner := fields.controller(pod)) is None:
+        return ""
+    revision = f"-{fields.labels(pod).get('pod-template-hash')}"
+    if owner["kind"] == "ReplicaSet" and owner["name"].endswith(revision):
+        return f"deployment/{owner['name'].removesuffix(revision)}"
+    if owner["kind"] == "Job" and (scheduled := _SCHEDULED_JOB.fullmatch(owner["name"])):
+        return f"cronjob/{scheduled[1]}"
+    return f"{owner['kind'].lower()}/{owner['name']}"

@@ -9,19 +9,22 @@ from itertools import chain
 from vgpu_kube.budgets import Amount
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.advice.budgets import ChargeCalculator
-from vgpu_kubectl.features.advice.competitors import read_unscheduled
 from vgpu_kubectl.features.advice.risks import Competitors, name_competitors
 from vgpu_kubectl.features.deprecated.rollout import plan_precaution
+from vgpu_kubectl.features.diagnosis.out_of_memory import plan_share_bytes
 from vgpu_kubectl.features.doctor.finding import Finding
 from vgpu_kubectl.features.doctor.nodes import read_node_warnings
 from vgpu_kubectl.features.doctor.policy import node_checks
 from vgpu_kubectl.features.resize.policy.capacity import FreeCapacity
-from vgpu_kubectl.features.resize.policy.plan import Plan, plan_attach_with_obstacles
+from vgpu_kubectl.features.resize.policy.choice import StepChooser
+from vgpu_kubectl.features.resize.policy.plan import Plan, choose_share, plan_attach_with_obstacles, plan_choice
 from vgpu_kubectl.features.resize.policy.target import Target
 from vgpu_kubectl.features.sizing.changes import LastingChange, plan_change
+from vgpu_kubectl.features.sizing.facts import read_unscheduled
 from vgpu_kubectl.features.sizing.lasting import find_controller
-from vgpu_kubectl.features.sizing.sizes import Size
+from vgpu_kubectl.features.sizing.sizes import RequestedTotals, Size
 from vgpu_kubectl.features.why.advice import gpu_holders
+from vgpu_kubectl.features.why.bound.cuda_errors import OutOfMemory
 from vgpu_kubectl.features.why.placement import NO_HOLDERS, Placement
 from vgpu_kubectl.features.why.snapshot import precedes
 from vgpu_kubectl.model.objects.names import DEFAULT_NAMESPACE
@@ -29,6 +32,7 @@ from vgpu_kubectl.model.requests import DEFAULT_CLASSES, DeviceClassIndex, read_
 from vgpu_kubectl.output.commands import with_flags
 from vgpu_kubectl.output.lists import listed
 from vgpu_kubectl.transport.api import Api
+from vgpu_state.units import MIB
 
 PODS = f"/api/v1/namespaces/{DEFAULT_NAMESPACE}/pods"
 """Deprecated: use `pods_on` and `pod_path` of `model.services`, which also work in another namespace."""
@@ -86,3 +90,19 @@ def for_cluster(api: Api, pod: Document, change: LastingChange) -> LastingChange
 def exact_charges(claims: Iterable[Document], classes: DeviceClassIndex) -> list[Amount] | None:
     """Deprecated: use `ChargeCalculator`. Returns each claim's charge, or None if that needs the ResourceSlices."""
     return ChargeCalculator(classes).exact(claims)
+
+
+def plan_resize(
+    target: Target, free: FreeCapacity | None, *, gpu: int | None, memory_bytes: int | None, cores_percent: int | None
+) -> Plan:
+    """Deprecated: use `plan_choice`. Plans a resize to these totals; None leaves one unchanged."""
+    choice = StepChooser(share=choose_share(target, gpu), wanted=RequestedTotals(memory_bytes, cores_percent))
+    return plan_choice(target, free, choice)
+
+
+def plan_memory_bytes(error: OutOfMemory, *, limit_bytes: int, gpu_bytes: int | None = None) -> int:
+    """Deprecated: use `plan_share_bytes`. `gpu_bytes` caps the size."""
+    size = plan_share_bytes(error, limit_bytes)
+    if not gpu_bytes or size == limit_bytes:
+        return size
+    return limit_bytes if (error.needed_bytes(limit_bytes) or limit_bytes + 1) > gpu_bytes else min(size, gpu_bytes // MIB * MIB)

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 
 from vgpu_kube.documents import Document
+from vgpu_kubectl.features.deprecated.share_pool import SharePool
 from vgpu_kubectl.features.recommend.allocations import Kind
 from vgpu_kubectl.features.recommend.plan import Action, Effect, Recommendation, Workload
 from vgpu_kubectl.features.sizing.replicas import count_replicas
 from vgpu_kubectl.features.sizing.sizes import Size
-from vgpu_kubectl.features.why.pool.room import SharePool
 from vgpu_kubectl.features.why.snapshot import Snapshot
 from vgpu_kubectl.model.objects import plugin_resources
 

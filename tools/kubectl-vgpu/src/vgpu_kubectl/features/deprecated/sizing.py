@@ -10,6 +10,7 @@ from vgpu_kube.budgets import Amount, is_allocated
 from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.features.advice.budgets import parse_budgets, sum_charges
+from vgpu_kubectl.features.deprecated.methods import as_amount
 from vgpu_kubectl.features.deprecated.recommend.actions import resize_action
 from vgpu_kubectl.features.deprecated.resize.sizing import Resize
 from vgpu_kubectl.features.deprecated.rollout import count_replicas, plan_precaution, plan_strategy
@@ -90,7 +91,7 @@ def _actions(held: ObservedAllocation, size: Size, for_all: Size, workload: Work
     live = size.or_more(own)
     if command := resize_command(held.target, held.share, live):
         action = resize_action(Resize(held.target, held.share, live, command))
-        is_blocked = not action.risk and use and not use.budget.allows(use.taken + live.amount - limit.amount)
+        is_blocked = not action.risk and use and not use.budget.allows(use.taken + as_amount(live) - as_amount(limit))
         yield replace(action, change=action.change + NEEDS_BUDGET) if is_blocked else action
     if own not in (ZERO, for_all) and not (command and workload.controller is None and live == size):
         yield from _restart(held, plan_manifest(held, workload.controller, for_all), for_all, workload)
@@ -99,9 +100,9 @@ def _actions(held: ObservedAllocation, size: Size, for_all: Size, workload: Work
 def _restart(held: ObservedAllocation, lasting: LastingChange, size: Size, workload: Workload) -> Iterator[Action]:
     """Yields the change, after whatever the new pod needs in order to start. A device plugin's GPU is not charged to a budget."""
     count, is_charged = len(held.target.shares) or 1, held.use is not None and not held.use.resource
-    new, old = (share.amount.times(count) for share in (size, held.share.limit_with([]) if is_charged else ZERO))
+    new, old = (as_amount(share).times(count) for share in (size, held.share.limit_with([]) if is_charged else ZERO))
     extensions = sum((extension.size for replica in workload.allocations for extension in replica.share.extensions), ZERO)
-    use = workload.budget and replace(workload.budget, taken=workload.budget.taken - extensions.amount)
+    use = workload.budget and replace(workload.budget, taken=workload.budget.taken - as_amount(extensions))
     running = len({replica.target.name for replica in workload.allocations})
     if first := plan_room(workload.controller, use, old=old, new=new, running=running):
         yield as_action(Effect.PREPARE, first)

@@ -2,59 +2,44 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import cache, partial
+from functools import partial
 
 from vgpu_kube import fields
 from vgpu_kube.budgets import GpuBudget, is_allocated, owning_pod
 from vgpu_kube.documents import Document
 from vgpu_kube.fields import claim_names
-from vgpu_kubectl.features.advice.budgets import ChargeCalculator, parse_budgets
-from vgpu_kubectl.features.advice.competitors import read_unscheduled
+from vgpu_kubectl.features.advice.budgets import parse_budgets
 from vgpu_kubectl.features.sizing.changes import is_running
 from vgpu_kubectl.features.sizing.facts import Facts
 from vgpu_kubectl.features.sizing.lasting import find_controller
-from vgpu_kubectl.features.sizing.peaks import Peak, measured_peak
 from vgpu_kubectl.features.sizing.replicas import replicas_of
 from vgpu_kubectl.features.why.reports import quote
 from vgpu_kubectl.features.why.snapshot import Snapshot
 from vgpu_kubectl.features.why.tenant import limits, quotas, remedies, rollouts
 from vgpu_kubectl.features.why.tenant.view import NamespaceView
-from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.dra_objects import find_classes
-from vgpu_kubectl.model.services import read_uses
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
-from vgpu_state.usage import DeviceUsage
 
 
 def read_view(api: Api, pod: Document, snapshot: Snapshot | None = None) -> NamespaceView:
     """Returns the view of the pod's namespace, with the pod's controller and the usage of its pods."""
-    view = replace(read_namespace(api, pod["metadata"]["namespace"]), snapshot=snapshot, read_peaks=partial(_read_peaks, api))
-    if (controller := find_controller(api, pod)) is None:
-        return view
-    with suppress(Forbidden):
-        pods = api.in_full().list_all("pods", namespace=pod["metadata"]["namespace"])
-        controller = replace(controller, has_running_pods=any(map(is_running, replicas_of(pod, pods))))
-    return replace(view, controller=controller)
+    view, controller = read_namespace(api, pod["metadata"]["namespace"]), find_controller(api, pod)
+    with suppress(Forbidden):  # the view would hide a lack of permission
+        pods = api.in_full().list_all("pods", namespace=pod["metadata"]["namespace"]) if controller else ()
+        controller = controller and replace(controller, has_running_pods=any(map(is_running, replicas_of(pod, pods))))
+    return replace(view, controller=controller, snapshot=snapshot)
 
 
 def read_namespace(api: Api, namespace: str) -> NamespaceView:
     """Returns a view without a controller. It has no pods or claims if the user cannot list them."""
-
-    def read(resource: str) -> list[Document]:
-        with suppress(Forbidden):
-            return list(api.in_full().list_all(resource, namespace=namespace))  # in full, because their owners matter
-        return []
-
+    facts = Facts(api, namespace)
+    pods, claims = (partial(facts.objects, resource, namespace) for resource in ("pods", "resourceclaims"))
     return NamespaceView(
-        controller=None,
-        pods=cache(lambda: read("pods")),
-        claims=cache(lambda: read("resourceclaims")),
-        unscheduled=cache(lambda: read_unscheduled(api)),
-        flags=api.kubectl_flags,
+        controller=None, pods=pods, claims=claims, flags=api.kubectl_flags, unscheduled=facts.unscheduled, read_peaks=facts.peaks
     )
 
 
@@ -91,21 +76,6 @@ def explain_quota(  # noqa: PLR0913 - a pod and its claims count against differe
     return _without_amounts(limit, denial, pod, claims, view)
 
 
-def _read_peaks(api: Api, pods: Sequence[Document], container: str) -> list[Peak]:
-    """Returns the container's peak on each of its GPUs, in each of these running pods of one namespace."""
-    namespace = pods[0]["metadata"]["namespace"]
-    uses, _ = read_uses(api, {pod["spec"]["nodeName"] for pod in pods}, namespace=namespace)
-    usages = (usage for use in uses for usage in (*use.exited, *use.containers) if usage.container == container)
-    parts = {usage.pod_uid: usage.parts for usage in usages}
-    facts = Facts(api, namespace)
-
-    def peak(pod: Document, part: DeviceUsage | None) -> Peak:
-        gpu = gpu_number(part.device) if part and part.device.startswith("vgpu-") else None
-        return measured_peak(part, is_oversubscribed=gpu is not None and facts.is_oversubscribed(pod, gpu))
-
-    return [peak(pod, part) for pod in pods for part in parts.get(pod["metadata"].get("uid", "")) or [None]]
-
-
 def _denial_in(warnings: str) -> str:
     return next((line for line in warnings.split("\n") if limits.denying_quota(line) or limits.is_budget_denial(line)), "")
 
@@ -139,21 +109,16 @@ def _find_excesses(
     api: Api, budget: GpuBudget, claims: Sequence[Document], view: NamespaceView, *, is_denied: bool
 ) -> list[limits.Excess] | None:
     """Returns what the webhook would reject now, or None if that is unknown."""
-
-    def slices() -> Iterator[Document]:
-        yield from api.in_full().list_everywhere("resourceslices")
-
     if not claims:  # The scheduler creates the claim for an extended resource, and the user cannot see its class.
         return None
-    classes = find_classes(api)
-    calculator = ChargeCalculator(classes, slices())
+    calculator = Facts(api, budget.namespace).calculator
     if not is_denied and all(map(_exists, claims)):
         # The webhook has admitted these claims. It validates their allocation by its real size, against other allocations.
         if not calculator.has_one_size(claims):
             return None
         allocated = list(filter(is_allocated, view.claims()))
         view = replace(view, claims=lambda: allocated)
-    return limits.exceeded_budget(budget, claims, classes, view, calculator)
+    return limits.exceeded_budget(budget, claims, find_classes(api), view, calculator)
 
 
 def _without_leftovers(view: NamespaceView, pod: Document, claims: Sequence[Document]) -> NamespaceView:

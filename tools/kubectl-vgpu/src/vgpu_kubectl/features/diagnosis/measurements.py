@@ -16,6 +16,7 @@ from vgpu_kubectl.features.diagnosis.growth import explain_growth
 from vgpu_kubectl.features.diagnosis.out_of_memory import containers_with_claims
 from vgpu_kubectl.features.diagnosis.overruns import Container
 from vgpu_kubectl.features.sizing import sizes
+from vgpu_kubectl.features.sizing.peaks import usage_of
 from vgpu_kubectl.model.amounts import format_duration, format_quantity
 from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.objects.containers import explain_kill
@@ -70,13 +71,12 @@ def read_measurements(api: Api, pod: Document) -> list[Measurement]:
     containers = containers_with_claims(api, pod) if fields.phase(pod) == "Running" else []
     started = [container for container in containers if container.is_running or container.termination.get("exitCode")]
     uses, _ = read_uses(api, [pod["spec"]["nodeName"]] if started else [], namespace=pod["metadata"]["namespace"])
-    shares = {
-        usage.container: [part for part in usage.parts if part.device.startswith("vgpu-") and part.memory_limit_bytes]
-        for use in uses
-        for usage in (*use.exited, *use.containers)
-        if usage.pod_uid == pod["metadata"].get("uid")
-    }
-    return [Measurement(container=container, shares=shares.get(container.name, ())) for container in started]
+
+    def shares(container: Container) -> list[DeviceUsage]:
+        parts = usage_of(uses, pod, container.name).values()
+        return [part for part in parts if part.device.startswith("vgpu-") and part.memory_limit_bytes]
+
+    return [Measurement(container=container, shares=shares(container)) for container in started]
 
 
 def _describe_share(share: DeviceUsage) -> str:

@@ -33,7 +33,6 @@ from vgpu_kubectl.model.amounts import format_gib, format_quantity
 from vgpu_kubectl.model.services import pod_path
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed
-from vgpu_state.units import MIB
 
 # JAX lists its buffers after the error, and vLLM adds the tracebacks of its other processes.
 _FAILED_LINES = 500
@@ -84,18 +83,11 @@ def read_log(api: Api, pod: Document, query: dict[str, object]) -> str:
     return api.read(f"{pod_path(pod)}/log?{urlencode(query)}", timeout_s=_LOG_TIMEOUT_S).decode(errors="replace")
 
 
-def plan_memory_bytes(error: OutOfMemory, *, limit_bytes: int, gpu_bytes: int | None = None) -> int:
-    """Returns the size of a share that fits the denied allocation, or the current limit if a larger one would not help.
-
-    `gpu_bytes` is deprecated. It caps the size.
-    """
-    needed = error.needed_bytes(limit_bytes)
+def plan_share_bytes(error: OutOfMemory, limit_bytes: int) -> int:
+    """Returns the size of a share that fits the denied allocation, or the current limit if a larger one would not help."""
     if error.is_size_irrelevant or _has_room(error, limit_bytes):
         return limit_bytes
-    if gpu_bytes and (needed or limit_bytes + 1) > gpu_bytes:
-        return limit_bytes
-    size = sizes.fitting_memory_bytes(needed or limit_bytes * 3 // 2)
-    return min(size, gpu_bytes // MIB * MIB) if gpu_bytes else size
+    return sizes.fitting_memory_bytes(error.needed_bytes(limit_bytes) or limit_bytes * 3 // 2)
 
 
 def container_status(pod: Document, container: str) -> Document:
@@ -161,7 +153,7 @@ def _explain_size(container: Container, error: OutOfMemory, share: ContainerShar
             "omits managed memory: docs/use/limits.md#oversubscribed-memory"
         )
         return
-    size = plan_memory_bytes(error, limit_bytes=share.limit_bytes)
+    size = plan_share_bytes(error, share.limit_bytes)
     amount = format_quantity(size)
     fits = (
         f"no amount was recognized in the log; try {amount}" if error.denied_bytes is None else f"{amount} fits that allocation"

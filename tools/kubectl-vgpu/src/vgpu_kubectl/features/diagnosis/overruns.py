@@ -84,16 +84,11 @@ class Container:
 
 
 def read_history(api: Api, pod: Document) -> OverrunHistory:
-    """Returns the overruns on the pod's GPUs."""
-    return OverrunHistory(pod, read_events(api, pod))
-
-
-def read_events(api: Api, pod: Document) -> list[Document]:
-    """Returns the Events of all pods that have had this pod's name. There are none for a user who cannot list them."""
+    """Returns the overruns on the pod's GPUs. There are none for a user who cannot list Events."""
     selector = f"involvedObject.kind=Pod,involvedObject.name={pod['metadata']['name']}"
     with suppress(Forbidden, NotFound):
-        return list(api.list_all("events", namespace=pod["metadata"]["namespace"], fieldSelector=selector))
-    return []
+        return OverrunHistory(pod, api.list_all("events", namespace=pod["metadata"]["namespace"], fieldSelector=selector))
+    return OverrunHistory(pod, ())
 
 
 def exceeds_share(error: OutOfMemory, limit_bytes: int) -> bool:

@@ -14,15 +14,14 @@ from vgpu_kube.extension import target_of_claim
 from vgpu_kube.fields import claim_names
 from vgpu_kube.scheduling import holds
 from vgpu_kubectl.features.diagnosis.borrowing import without_probe_guesses
+from vgpu_kubectl.features.diagnosis.first_call import explain_old_driver, explain_signals
 from vgpu_kubectl.features.diagnosis.foreign_state import explain_foreign_state
 from vgpu_kubectl.features.diagnosis.limits import read_view
 from vgpu_kubectl.features.diagnosis.measurements import Measurement, read_measurements
 from vgpu_kubectl.features.diagnosis.node import NodeFaults
 from vgpu_kubectl.features.diagnosis.obstacles import explain_limits, explain_missing_devices
-from vgpu_kubectl.features.diagnosis.old_driver import explain_old_driver
 from vgpu_kubectl.features.diagnosis.out_of_memory import containers_with_claims, explain_out_of_memory
 from vgpu_kubectl.features.diagnosis.overruns import explain_risk
-from vgpu_kubectl.features.diagnosis.registration import explain_signals
 from vgpu_kubectl.features.installation import driver
 from vgpu_kubectl.features.why import preemption
 from vgpu_kubectl.features.why.bound import failures, termination
@@ -137,22 +136,19 @@ def _with_node(pod: Document, claims: Sequence[Document], measured: Sequence[Mea
     """Explains a scheduled pod. An unhealthy GPU or a lack of GPU memory comes first, because it explains the restarts."""
     causes = _causes_in_logs(pod, api)
     problems = container_problems(pod, guess="") if causes else container_errors(pod)
-    troubles = without_probe_guesses(problems, containers_with_claims(api, pod))
+    containers = containers_with_claims(api, pod)
+    troubles = without_probe_guesses(problems, containers)
     stale = []
     with suppress(ApiFailed):  # the user may be unable to list Events
         stale = explain_stale_allocation(pod, _events_of(pod["metadata"]["name"], api)) if claims else []
     state = _on_node(pod, claims, troubles, api)
-    has_own_cause = bool(causes) and not set(causes) <= set(_risks_from_neighbors(pod, api))
+    # What a desktop or another's overrun may do to the pod does not explain a share at its own limit.
+    risks = {risk for container in containers for risk in (*explain_risk(container), *explain_foreign_state(container))}
+    has_own_cause = not risks.issuperset(causes)
     suspicions = [] if has_own_cause else [reason for measurement in measured for reason in measurement.explain()]
     has_fault = bool(troubles) or len(state) > 1  # otherwise its state is only that it runs
     rest = [*state, *suspicions] if has_fault else [*suspicions, *state]
     return list(dict.fromkeys([*stale, *explain_health(pod), *causes, *rest]))
-
-
-def _risks_from_neighbors(pod: Document, api: Api) -> Iterator[str]:
-    """Yields what a desktop or another's overrun may do to the pod. That does not explain a share at its own limit."""
-    for container in containers_with_claims(api, pod):
-        yield from (*explain_risk(container), *explain_foreign_state(container))
 
 
 def _on_node(pod: Document, claims: Sequence[Document], troubles: Sequence[str], api: Api) -> list[str]:

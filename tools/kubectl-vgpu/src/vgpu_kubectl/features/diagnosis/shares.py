@@ -12,6 +12,7 @@ from vgpu_kube.requests.topology import as_written
 from vgpu_kubectl.features.resize.lookup import find_target
 from vgpu_kubectl.features.resize.policy.target import Target
 from vgpu_kubectl.features.sizing import sizes
+from vgpu_kubectl.features.sizing.peaks import usage_of
 from vgpu_kubectl.model.amounts import quantity
 from vgpu_kubectl.model.services import read_uses
 from vgpu_kubectl.transport.api import Api
@@ -24,7 +25,7 @@ class ContainerShare:
     """A container's share.
 
     `limit_bytes` is the current limit, or the last one. `target` is None unless the pod runs. `gpu_uuids` can be empty.
-    Only a borrower has `max_bytes`.
+    `parts` are the container's usage of each GPU, and `use` is that of its node.
     """
 
     limit_bytes: int
@@ -32,7 +33,8 @@ class ContainerShare:
     gpu_bytes: int | None
     gpu_uuids: frozenset[str]
     target: Target | None
-    max_bytes: int | None = None
+    parts: Sequence[DeviceUsage] = ()
+    use: NodeUsage | None = None
 
 
 def find_share(api: Api, pod: Document, container: Document) -> ContainerShare | None:
@@ -43,28 +45,20 @@ def find_share(api: Api, pod: Document, container: Document) -> ContainerShare |
     target = None
     with suppress(ApiFailed):
         target = find_target(api, pod["metadata"]["name"], container["name"])
-    measured = list(read_parts(api, pod, container["name"]))
-    parts = [part for part, _ in measured]
+    uses, _ = read_uses(api, [pod["spec"]["nodeName"]], namespace=pod["metadata"]["namespace"])
+    parts = list(usage_of(uses, pod, container["name"]).values())
     limits = _limits(target, parts) or ([] if parts else list(_requested(api, pod, container)))
     if not limits:
         return None
     return ContainerShare(
         limit_bytes=max(limits),
         peak_bytes=max((part.memory_peak_bytes for part in parts if part.memory_peak_bytes is not None), default=None),
-        gpu_bytes=max(filter(None, (sizes.gpu_bytes_of(part, use.gpus) for part, use in measured)), default=None),
+        gpu_bytes=max(filter(None, (sizes.gpu_bytes_of(part, uses[0].gpus) for part in parts)), default=None),
         gpu_uuids=frozenset(part.gpu_uuid for part in parts if part.gpu_uuid),
         target=target,
-        max_bytes=max(filter(None, (part.memory_max_bytes for part in parts)), default=None),
+        parts=parts,
+        use=next(iter(uses), None),
     )
-
-
-def read_parts(api: Api, pod: Document, container: str) -> Iterator[tuple[DeviceUsage, NodeUsage]]:
-    """Yields the container's usage of each GPU, in its current run and then in the last, with the usage of its node."""
-    uses, _ = read_uses(api, [pod["spec"]["nodeName"]], namespace=pod["metadata"]["namespace"])
-    for use in uses:
-        for usage in (*use.containers, *use.exited):
-            if (usage.pod_uid, usage.container) == (pod["metadata"].get("uid"), container):
-                yield from ((part, use) for part in usage.parts)
 
 
 def _limits(target: Target | None, parts: Sequence[DeviceUsage]) -> list[int]:

@@ -8,20 +8,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, replace
 
-from vgpu_kube.max_memory import MAX_MEMORY
 from vgpu_kube.pods.short_form import DEFAULT_CORES_PERCENT
 from vgpu_kubectl.features.advice import risks
 from vgpu_kubectl.features.recommend.allocations import ObservedAllocation
 from vgpu_kubectl.features.recommend.plan import Action, Effect, Suggestion, Workload, as_action, plan_sizes
+from vgpu_kubectl.features.resize.advice import Adviser
 from vgpu_kubectl.features.resize.policy import edits
-from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
-from vgpu_kubectl.features.resize.suggestion import changed_totals, resize_command, workload_command
-from vgpu_kubectl.features.sizing import changes, sizes
+from vgpu_kubectl.features.resize.suggestion import resize_command, workload_command
+from vgpu_kubectl.features.sizing import changes
 from vgpu_kubectl.features.sizing.changes import Controller, LastingChange
 from vgpu_kubectl.features.sizing.facts import Facts
-from vgpu_kubectl.features.sizing.room import GpuRoom, describe_limits, plan_growth
-from vgpu_kubectl.features.sizing.sizes import ZERO, Size
-from vgpu_kubectl.model.amounts import format_quantity
+from vgpu_kubectl.features.sizing.sizes import ZERO, Size, changed_totals
 from vgpu_kubectl.model.objects import plugin_resources
 
 Sized = tuple[ObservedAllocation, Size, Sequence[Action]]
@@ -78,52 +75,14 @@ def _plan_growth(group: Sequence[Suggestion], workload: Workload, facts: Facts) 
 
 
 def _grow(held: ObservedAllocation, wanted: Size, workload: Workload, facts: Facts) -> Sized:
-    pod, limit = held.target.pod, held.share.limit
-    room = facts.room(pod, held.share.gpu, held.node_use)
-    if not resize_command(held.target, held.share, wanted) and _has_memory(room, wanted.memory_bytes - limit.memory_bytes):
-        change = edits.in_words(facts.complete(pod, plan_manifest(held, workload.controller, wanted)), [edits.NOT_HELD])
-        return held, wanted, [as_action(Effect.RESTART, change)]
-    budget = facts.budget(pod["metadata"]["namespace"])
-    size = plan_growth(limit, wanted, least_bytes=_least_bytes(held), room=room, budget=budget)
-    if command := resize_command(held.target, held.share, size):
-        return held, size, [_resize_action(limit, size, command)]
-    clauses = [f"make room for {_amounts(limit, wanted)}", *_explain_obstacles(held, wanted, room, facts)]
-    return held, wanted, [Action(effect=Effect.PREPARE, change="; ".join(clauses), command="")]
-
-
-def _least_bytes(held: ObservedAllocation) -> int:
-    """Returns the smallest share that helps: what the denied allocation needs, or else a little more than now."""
-    return held.need.least_bytes or sizes.least_growth_bytes(held.share.limit.memory_bytes)
-
-
-def _has_memory(room: GpuRoom | None, added_bytes: int) -> bool:
-    return room is None or added_bytes <= room.free.memory_bytes
-
-
-def _explain_obstacles(held: ObservedAllocation, wanted: Size, room: GpuRoom | None, facts: Facts) -> Iterator[str]:
-    """Yields the facts about a share that cannot grow: its own GPU, the budget, and the ways out."""
-    namespace, added_bytes = held.container_key[0], wanted.memory_bytes - held.share.limit.memory_bytes
-    holder = f"{namespace}/{held.target.name}"
-    yield from describe_limits(held.share.limit, wanted, holder=holder, room=room, budget=facts.budget(namespace))
-    if not added_bytes or room is None:
-        return
-    if _has_memory(room, added_bytes):
-        if not (room.is_oversubscribed or held.share.max_memory_bytes):
-            yield f"it could borrow that free memory with `{MAX_MEMORY}: {format_quantity(wanted.memory_bytes)}`"
-    elif (other := facts.roomiest) and other.free.memory_bytes >= _least_bytes(held):
-        yield f"{other} has {format_quantity(other.free.memory_bytes)} free, but only a new pod can move there"
-    elif not room.is_oversubscribed and _unused_bytes(held) >= added_bytes:
-        yield "the other shares use less than they hold, so if they take turns, smaller shares could borrow the rest"
-
-
-def _unused_bytes(held: ObservedAllocation) -> int:
-    """Returns what the other containers on the share's GPU hold, but do not use now."""
-    containers = held.node_use.containers if held.node_use else ()
-    others = (usage for usage in containers if (usage.namespace, usage.pod, usage.container) != held.container_key)
-    parts = (part for usage in others for part in usage.parts if part.device == f"vgpu-{held.share.gpu}")
-    return sum(
-        max((part.memory_limit_bytes or 0) - part.memory_used_bytes, 0) for part in parts if part.memory_used_bytes is not None
+    growth = Adviser(facts, workload.replicas, held.target, held.node_use).grow(held.share, wanted, held.need.least_bytes)
+    if growth.command:
+        return held, growth.size, [_resize_action(held.share.limit, growth.size, growth.command)]
+    change = growth.edit or LastingChange(
+        controller="", edit=f"make room for {changed_totals(held.share.limit, wanted).describe()}"
     )
+    change = replace(change, edit="; ".join([change.edit, *growth.clauses]))
+    return held, growth.size, [as_action(Effect.RESTART if growth.edit else Effect.PREPARE, change)]
 
 
 def _plan_shrinking(group: Sequence[Suggestion], workload: Workload, facts: Facts, reasons: Sequence[str]) -> Iterator[Sized]:
@@ -142,24 +101,15 @@ def _plan_shrinking(group: Sequence[Suggestion], workload: Workload, facts: Fact
 def _plan_edit(suggestion: Suggestion, workload: Workload, facts: Facts, reasons: Sequence[str]) -> LastingChange:
     """Plans the edit for all replicas. One of its amounts can be above the pod's own claim, if a resize has raised it."""
     held, _, size = suggestion
-    pod, container, own = held.target.pod, held.target.container, held.share.limit_with([])
-    totals = changed_totals(own, size) if held.target.shares else RequestedTotals(size.memory_bytes, size.cores_percent)
-    replicas = (replica for replica in workload.allocations if replica.target.container == container)
-    added_bytes = size.memory_bytes - own.memory_bytes
-    reasons = [
-        *reasons,
-        *([] if all(size.fits_in(replica.share.limit) for replica in replicas) else [edits.NOT_HELD]),
-        *edits.explain_losses((replica.target for replica in workload.allocations), container, totals),
-        *edits.explain_maximum(held.target, totals),
-        *(facts.explain_larger_template(pod, workload.controller, added_bytes) if added_bytes > 0 else ()),
-    ]
-    change = edits.in_words(facts.complete(pod, plan_manifest(held, workload.controller, size)), reasons)
+    totals = changed_totals(held.share.limit_with([]), size)
+    change = Adviser(facts, workload.replicas, held.target).check(plan_manifest(held, workload.controller, size), totals)
+    change = edits.in_words(change, reasons)
     return change if held.target.shares else _with_effects_of_a_share(change, held, size, facts)
 
 
 def _with_effects_of_a_share(change: LastingChange, held: ObservedAllocation, size: Size, facts: Facts) -> LastingChange:
     """Adds what else changes for a container that has a whole GPU. The output prints a command without its `edit`."""
-    is_outside = plugin_resources.held(held.target.pod) and facts.room(held.target.pod, held.share.gpu) is None
+    is_outside = plugin_resources.held(held.target.pod) and facts.room(held.target.node, held.share.gpu) is None
     has_limit = change.command and size.cores_percent != DEFAULT_CORES_PERCENT
     effects = (_MOVES if is_outside else "", _STARTS_LIMIT if has_limit else "", change.risk)
     return replace(change, risk="; ".join(filter(None, effects)))
@@ -167,10 +117,6 @@ def _with_effects_of_a_share(change: LastingChange, held: ObservedAllocation, si
 
 def _resize_action(limit: Size, size: Size, command: str) -> Action:
     risk = "" if limit.fits_in(size) else risks.SHRINKING
-    return Action(effect=Effect.RESIZE, change=f"resize it to {_amounts(limit, size)}", command=command, risk=risk)
-
-
-def _amounts(limit: Size, size: Size) -> str:
-    """Formats those amounts of `size` that differ from the limit."""
-    totals = changed_totals(limit, size)
-    return sizes.format_amounts(totals.memory_bytes or None, totals.cores_percent or None)
+    return Action(
+        effect=Effect.RESIZE, change=f"resize it to {changed_totals(limit, size).describe()}", command=command, risk=risk
+    )

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
@@ -13,14 +12,14 @@ from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
 from vgpu_kube.fields import claim_names
 from vgpu_kubectl.features.recommend.findings import Need, assess, assess_idleness, assess_whole_gpu
-from vgpu_kubectl.features.resize.policy.target import Share, Target, containers_of, pod_state, read_target
+from vgpu_kubectl.features.resize.policy.target import Share, Target, containers_of, pod_state, read_targets
+from vgpu_kubectl.features.sizing.peaks import usage_of
 from vgpu_kubectl.features.sizing.sizes import ZERO, Size, gpu_bytes_of
 from vgpu_kubectl.model import pod_parts
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.objects import plugin_resources
 from vgpu_kubectl.model.pod_parts import ContainerGpu
-from vgpu_kubectl.transport.errors import Rejected
 from vgpu_state.usage import DeviceUsage, NodeUsage, PhysicalGpuUsage
 
 
@@ -100,17 +99,13 @@ def observe(
     is_oversubscribed: Callable[[Document, int], bool] = lambda _pod, _gpu: False,
 ) -> Iterator[ObservedAllocation]:
     """Yields the pod's allocations with their needs. `node` is the usage of the pod's node, if known."""
-    metadata, node_use = holding.pod["metadata"], node or NodeUsage(node="", gpus=(), containers=())
-    exited = [container for container in node_use.exited if container.pod_uid == metadata["uid"]]
-    last_uses = {(container.container, part.device): part for container in exited for part in container.parts}
-    node = replace(
-        node_use, containers=tuple(usage for usage in node_use.containers if usage.pod_uid == metadata["uid"]), exited=()
-    )
+    node_use = node or NodeUsage(node="", gpus=(), containers=())
+    running = tuple(usage for usage in node_use.containers if usage.pod_uid == holding.pod["metadata"]["uid"])
+    node = replace(node_use, containers=running, exited=())
     for target in holding.targets:
-        uses = {part.device: part for usage in node.containers if usage.container == target.container for part in usage.parts}
+        uses, last_uses = (usage_of([source], holding.pod, target.container) for source in (node, node_use))
         for share in target.shares:
-            use = uses.get(f"vgpu-{share.gpu}")
-            last_use = use or last_uses.get((target.container, f"vgpu-{share.gpu}"))
+            use, last_use = uses.get(f"vgpu-{share.gpu}"), last_uses.get(f"vgpu-{share.gpu}")
             gpu_bytes = gpu_bytes_of(last_use, node.gpus) if last_use else None
             has_managed_memory = is_oversubscribed(holding.pod, share.gpu)
             yield ObservedAllocation(
@@ -131,10 +126,7 @@ def _holding(
     pod: Document, claims: Mapping[str | None, Document], added: Sequence[Document], companions: Sequence[Document]
 ) -> PodAllocations:
     own = {entry: claims[name] for entry, name in claim_names(pod).items() if name in claims}
-    targets = {}
-    for container in containers_of(pod):
-        with suppress(Rejected):  # It is a companion, or has no share, or has other devices too.
-            targets[container] = read_target(pod, container, claims=[*own.values(), *added], pods=companions)
+    targets = {target.container: target for target in read_targets(pod, claims=[*own.values(), *added], pods=companions)}
     implicit = claims.get(fields.extended_claim_status(pod).get("resourceClaimName"), {})
     parts = [*pod_parts.parts_of(pod, own), *pod_parts.implicit_parts(pod, implicit)]
     admin = {(claim["metadata"]["name"], result["device"]) for claim in own.values() for result in _admin_results(claim)}

@@ -8,8 +8,8 @@ from enum import StrEnum
 from vgpu_kube.pods.short_form import DEFAULT_CORES_PERCENT
 from vgpu_kubectl.features.resize.policy.target import Share
 from vgpu_kubectl.features.sizing import sizes
-from vgpu_kubectl.features.sizing.peaks import Floor, floor_of, measured_peak
-from vgpu_kubectl.features.sizing.sizes import Size
+from vgpu_kubectl.features.sizing.peaks import floor_of, measured_peak
+from vgpu_kubectl.features.sizing.sizes import RequestedTotals, Size
 from vgpu_state.claims import ComputePolicy
 from vgpu_state.units import GIB
 from vgpu_state.usage import DeviceUsage
@@ -71,10 +71,11 @@ def assess_whole_gpu(limit: Size, use: DeviceUsage | None, *, min_observed_s: fl
     A share without `cores` reserves a few and may use idle compute, which is enough if the peak is within that reservation.
     """
     need = assess_idleness(limit, use, min_observed_s=min_observed_s)
-    if use is None or not (need.is_conclusive and use.memory_peak_bytes) or (peak := _compute_peak(use)) is None:
+    seen = measured_peak(use, is_oversubscribed=False)
+    if not (need.is_conclusive and seen.is_complete) or (peak := seen.compute_percent) is None:
         return need
     cores = DEFAULT_CORES_PERCENT if peak <= DEFAULT_CORES_PERCENT else sizes.fitting_cores_percent(peak)
-    size = Size(sizes.shrunk_memory_bytes(use.memory_peak_bytes), cores)
+    size = Size(sizes.shrunk_memory_bytes(seen.memory_bytes), cores)
     saves_memory = _is_saving(limit.memory_bytes, size.memory_bytes, _LEAST_SAVING.memory_bytes)
     saves_compute = _is_saving(limit.cores_percent, size.cores_percent, _LEAST_SAVING.cores_percent)
     return replace(need, size=size) if saves_memory and saves_compute else need
@@ -103,21 +104,16 @@ def _is_idle(use: DeviceUsage, after_s: float) -> bool:
     return use.compute_used_percent is not None and sizes.is_idle(use, after_s=after_s)
 
 
-def _compute_peak(use: DeviceUsage) -> int | None:
-    return None if use.compute_used_percent is None else use.compute_peak_percent
-
-
-def _memory_bytes(share: Share, use: DeviceUsage, floor: Floor, gpu_bytes: int | None) -> int:
+def _memory_bytes(share: Share, use: DeviceUsage, floor: RequestedTotals, gpu_bytes: int | None) -> int:
     limit = share.limit.memory_bytes
     if is_full(share, use):
         is_full_share = gpu_bytes and sizes.least_growth_bytes(limit) > gpu_bytes
         return limit if is_full_share or has_borrowed(share, use) else sizes.fitting_memory_bytes(use.memory_peak_bytes or 0)
-    return (
-        floor.memory_bytes if floor.memory_bytes and _is_saving(limit, floor.memory_bytes, _LEAST_SAVING.memory_bytes) else limit
-    )
+    fitting = floor.memory_bytes or limit
+    return fitting if _is_saving(limit, fitting, _LEAST_SAVING.memory_bytes) else limit
 
 
-def _cores_percent(share: Share, use: DeviceUsage, floor: Floor) -> int:
+def _cores_percent(share: Share, use: DeviceUsage, floor: RequestedTotals) -> int:
     limit = share.limit.cores_percent
     if share.policy is not ComputePolicy.FIXED or not floor.cores_percent:
         return limit

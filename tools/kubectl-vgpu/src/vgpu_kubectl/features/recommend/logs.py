@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from vgpu_kube import fields
-from vgpu_kubectl.features.diagnosis.out_of_memory import container_status, plan_memory_bytes, read_error
+from vgpu_kubectl.features.diagnosis.out_of_memory import container_status, plan_share_bytes, read_error
 from vgpu_kubectl.features.diagnosis.overruns import exceeds_share, read_history
 from vgpu_kubectl.features.recommend.allocations import Kind, ObservedAllocation
 from vgpu_kubectl.features.recommend.findings import has_borrowed, is_full
@@ -115,7 +115,7 @@ def _after_error(held: ObservedAllocation, error: OutOfMemory, of_container: Seq
     if held.is_oversubscribed and error.is_vague:  # It can fail below its share there.
         return limit
     largest = max(sibling.share.limit.memory_bytes for sibling in of_container)
-    memory_bytes = plan_memory_bytes(error, limit_bytes=largest)
+    memory_bytes = plan_share_bytes(error, largest)
     if memory_bytes <= largest:
         memory_bytes = max(held.need.size.memory_bytes, limit.memory_bytes)
     return Size(memory_bytes, max(held.need.size.cores_percent, limit.cores_percent))

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from vgpu_kubectl.features.recommend.allocations import Kind, ObservedAllocation
 from vgpu_kubectl.features.recommend.findings import Finding, findings_of
+from vgpu_kubectl.features.resize.policy.edits import Replicas
 from vgpu_kubectl.features.sizing import changes
 from vgpu_kubectl.features.sizing.changes import Controller, LastingChange
 from vgpu_kubectl.features.sizing.sizes import MINIMUM, ZERO, Size, is_idle
@@ -37,6 +38,11 @@ class Workload:
     @property
     def namespace(self) -> str:
         return self.allocations[0].container_key[0]
+
+    @property
+    def replicas(self) -> Replicas:
+        targets = {held.container_key: held.target for held in self.allocations}
+        return Replicas(controller=self.controller, targets=list(targets.values()))
 
     def is_unused(self, unused_s: float) -> bool:
         """Returns whether all its containers have been idle for this long."""
@@ -113,8 +119,8 @@ def plan_recommendations(
     is_unused = workload.is_unused(unused_s)
     for held, size, actions in sized:
         stop = [as_action(Effect.STOP, changes.plan_stop(held.target.pod, workload.controller))] if is_unused else []
-        if held.use and (findings := findings_of(held.share.limit, size, is_idle=held.need.is_idle)):
-            yield _recommendation(held, held.use, findings, size, (str(workload.controller or ""), (*actions, *stop)))
+        if held.use and (advice := _recommendation(held, held.use, size, workload, (*actions, *stop))).findings:
+            yield advice
 
 
 def as_action(effect: Effect, change: LastingChange) -> Action:
@@ -164,20 +170,17 @@ def _suggested(held: ObservedAllocation, for_all: Size) -> Size:
 
 
 def _recommendation(
-    held: ObservedAllocation,
-    use: DeviceUsage,
-    findings: tuple[Finding, ...],
-    suggested: Size,
-    advice: tuple[str, tuple[Action, ...]],
+    held: ObservedAllocation, use: DeviceUsage, suggested: Size, workload: Workload, actions: tuple[Action, ...]
 ) -> Recommendation:
-    limit, (controller, actions) = held.share.limit, advice
+    limit = held.share.limit
+    findings = findings_of(limit, suggested, is_idle=held.need.is_idle)
     kept = ZERO if is_only_stop(findings, actions) else suggested
     return Recommendation(
         namespace=held.target.pod["metadata"]["namespace"],
         pod=held.target.name,
         container=held.target.container,
         gpu=held.share.gpu,
-        controller=controller,
+        controller=str(workload.controller or ""),
         findings=findings,
         request=limit,
         memory_peak_bytes=use.memory_peak_bytes,

@@ -15,7 +15,7 @@ from vgpu_kubectl.features.sizing.lasting import find_controllers
 from vgpu_kubectl.features.sizing.replicas import TemplateKey, template_of
 from vgpu_kubectl.features.why.reading import converts_short_form
 from vgpu_kubectl.model.amounts import format_quantity
-from vgpu_kubectl.model.documents import slices_in
+from vgpu_kubectl.model.documents import PublishedGpu, slices_in
 from vgpu_kubectl.model.objects import plugin_resources
 from vgpu_kubectl.model.services import OUTSIDE, WITHOUT_CLAIM, read_uses
 from vgpu_kubectl.transport.api import Api
@@ -47,11 +47,8 @@ def observe_workloads(api: Api, facts: Facts, namespace: str, *, min_observed_s:
         grouped.setdefault(_template(holding.pod, controller), Workload(controller=controller)).allocations.extend(observed)
     workloads = [workload for workload in grouped.values() if workload.allocations]
     everything = [held for workload in workloads for held in workload.allocations]
-    with_monitor = {use.node for use in uses if use.gpus}
-    if any(
-        plugin_resources.held(holding.pod) and holding.pod["spec"]["nodeName"] in by_node.keys() - with_monitor
-        for holding in holdings
-    ):
+    without_monitor = {use.node for use in uses if not use.gpus}
+    if any(plugin_resources.held(holding.pod) and holding.pod["spec"]["nodeName"] in without_monitor for holding in holdings):
         notes.append(WITHOUT_CLAIM)
     workloads, share_notes = _within_published_shares(api, workloads, holdings)
     return workloads, [*notes, *share_notes, *_explain_full_share(api, everything)]
@@ -73,14 +70,11 @@ def _read_uses(
 
 def _explain_full_share(api: Api, observed: Iterable[ObservedAllocation]) -> Iterator[str]:
     """Yields a note if a container needs its whole GPU, and some GPUs are published only as shares."""
-    if any(held.kind is Kind.GPU and held.need.is_conclusive and not _could_be_share(held) for held in observed):
-        pages = api.read_everywhere("resourceslices", slices_in).result()
-        gpus = (gpu for page in pages for gpu in page.values() if not (gpu.whole_bytes or gpu.is_whole_only or gpu.mig_bytes))
-        if largest := max((gpu.memory_bytes for gpu in gpus), default=0):
-            yield (
-                f"A pod that needs a whole GPU can use the pool with a full share, `{MEMORY}: {format_quantity(largest)}`: "
-                "docs/use/claims.md#full-share."
-            )
+    if not any(held.kind is Kind.GPU and held.need.is_conclusive and not _could_be_share(held) for held in observed):
+        return
+    if largest := max((gpu.memory_bytes for gpu in _read_with_shares(api) if not gpu.whole_bytes), default=0):
+        share = f"`{MEMORY}: {format_quantity(largest)}`"
+        yield f"A pod that needs a whole GPU can use the pool with a full share, {share}: docs/use/claims.md#full-share."
 
 
 def _within_published_shares(
@@ -94,8 +88,8 @@ def _within_published_shares(
     if has_short_form is False:
         return _within(workloads, 0), [_NO_SHORT_FORM]
     notes = [] if has_short_form else [_UNCHECKED]
-    largest = _read_largest_share(api)
-    if largest is None or max(wanted) <= largest:
+    largest = max((gpu.memory_bytes for gpu in _read_with_shares(api)), default=0)
+    if "resourceslices" in api.hidden or max(wanted) <= largest:
         return workloads, notes
     return _within(workloads, largest), [_NO_SHARES, *(notes if min(wanted) <= largest else ())]
 
@@ -104,11 +98,10 @@ def _could_be_share(held: ObservedAllocation) -> bool:
     return held.kind is Kind.GPU and held.need.size != held.share.limit
 
 
-def _read_largest_share(api: Api) -> int | None:
-    """Returns the bytes of the largest share that a node publishes, or None if the user cannot list ResourceSlices."""
+def _read_with_shares(api: Api) -> list[PublishedGpu]:
+    """Returns the GPUs of which a node publishes shares."""
     pages = api.read_everywhere("resourceslices", slices_in).result()
-    sizes = (gpu.memory_bytes for page in pages for gpu in page.values() if not gpu.is_whole_only and not gpu.mig_bytes)
-    return None if "resourceslices" in api.hidden else max(sizes, default=0)
+    return [gpu for page in pages for gpu in page.values() if not (gpu.is_whole_only or gpu.mig_bytes)]
 
 
 def _within(workloads: Iterable[Workload], largest_bytes: int) -> list[Workload]:

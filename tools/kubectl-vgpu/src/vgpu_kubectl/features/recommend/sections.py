@@ -11,12 +11,10 @@ from vgpu_kubectl.features.recommend.plan import Action, Effect
 from vgpu_kubectl.output.lists import listed
 from vgpu_kubectl.output.prose import as_sentence
 
+_RESIZE = "Resize without a restart. Each command changes nothing if it does not fit, and names the edit that lasts."
 # By effect, and whether there is a command. Shares grow first, because a pod that restarts may move into the free room.
 _HEADINGS = {
-    (
-        Effect.RESIZE,
-        True,
-    ): "Resize without a restart. Each command changes nothing if it does not fit, and names the edit that lasts.",
+    (Effect.RESIZE, True): _RESIZE,
     (Effect.PREPARE, False): "These shares have no room to grow.",
     (Effect.RESTART, True): "Edit the workload, and your copy of its manifest. No pod stops until its successor is ready.",
     (Effect.RESTART, False): "Edit by hand.",

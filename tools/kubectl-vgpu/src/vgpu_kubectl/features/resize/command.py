@@ -31,9 +31,8 @@ from vgpu_kubectl.features.resize.policy.plan import (
 )
 from vgpu_kubectl.features.resize.policy.target import Share, Target, read_extension
 from vgpu_kubectl.features.resize.policy.usage import UNKNOWN, Uses, explain_excess, shrink_warnings
-from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
 from vgpu_kubectl.features.resize.workload import AppliedChange
-from vgpu_kubectl.features.sizing.sizes import ZERO, Size
+from vgpu_kubectl.features.sizing.sizes import ZERO, RequestedTotals, Size
 from vgpu_kubectl.output.arguments.flags import kubectl_flags
 from vgpu_kubectl.output.arguments.references import workload_kind
 from vgpu_kubectl.output.commands import with_flags

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from itertools import chain
 
@@ -14,32 +11,15 @@ from vgpu_kube.extension import target_of_claim
 from vgpu_kube.scheduling.allocator import Usage
 from vgpu_kube.scheduling.devices import read_devices
 from vgpu_kubectl.features.resize.policy import capacity
-from vgpu_kubectl.features.resize.policy.target import Target, containers_of, is_live, pod_state, read_target
+from vgpu_kubectl.features.resize.policy.edits import Replicas
+from vgpu_kubectl.features.resize.policy.target import Target, is_live, pod_state, read_target, read_targets
 from vgpu_kubectl.features.resize.policy.usage import Uses, read_memory_uses
-from vgpu_kubectl.features.sizing.changes import Controller
-from vgpu_kubectl.features.sizing.facts import Facts
 from vgpu_kubectl.features.sizing.lasting import find_controller
-from vgpu_kubectl.features.sizing.peaks import Peak, measured_peak
 from vgpu_kubectl.features.sizing.replicas import replicas_of
 from vgpu_kubectl.model import services
 from vgpu_kubectl.model.dra_objects import find_classes, find_taint_rules
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import NotFound, Rejected
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Replicas:
-    """The pods that one edit of a manifest changes.
-
-    `targets` are the containers with shares of those that run. `waiting` names those that do not run yet.
-    """
-
-    controller: Controller | None
-    targets: Sequence[Target]
-    waiting: Sequence[str]
-
-    def of(self, container: str) -> list[Target]:
-        return [target for target in self.targets if target.container == container]
 
 
 def find(api: Api, resource: str, name: str) -> Document | None:
@@ -101,32 +81,11 @@ def find_replicas(api: Api, pod: Document) -> Replicas:
     """Returns the pods of this pod's template as they are now, including itself."""
     claims = list(api.in_full().list_all("resourceclaims", namespace=api.namespace))
     pods = list(api.in_full().list_all("pods", namespace=api.namespace))
+    replicas = list(filter(is_live, replicas_of(pod, pods)))
     extensions = {claim["metadata"]["name"] for claim in claims if target_of_claim(claim)}
-    replicas, targets = [replica for replica in replicas_of(pod, pods) if is_live(replica)], []
+    targets: list[Target] = []
     for replica in replicas:
         names = {*extensions, *fields.claim_names(replica).values()}
-        relevant = [claim for claim in claims if claim["metadata"]["name"] in names]
-        for container in containers_of(replica):
-            with suppress(Rejected):  # It does not run, or has no share.
-                targets.append(read_target(replica, container, claims=relevant, pods=pods))
+        targets += read_targets(replica, claims=[claim for claim in claims if claim["metadata"]["name"] in names], pods=pods)
     waiting = [replica["metadata"]["name"] for replica in replicas if pod_state(replica) != "Running"]
     return Replicas(controller=find_controller(api, pod), targets=targets, waiting=waiting)
-
-
-def find_peaks(api: Api, facts: Facts, targets: Sequence[Target]) -> list[Peak]:
-    """Returns the peak of each share of these containers."""
-    nodes, _ = services.read_uses(api, {target.node for target in targets}, namespace=api.namespace)
-    uses = {
-        (container.pod_uid, container.container, part.device): part
-        for node in nodes
-        for container in node.containers
-        for part in container.parts
-    }
-    return [
-        measured_peak(
-            uses.get((target.pod["metadata"]["uid"], target.container, f"vgpu-{share.gpu}")),
-            is_oversubscribed=facts.is_oversubscribed(target.pod, share.gpu),
-        )
-        for target in targets
-        for share in target.shares
-    ]

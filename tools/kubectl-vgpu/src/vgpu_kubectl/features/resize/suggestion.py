@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence
-from dataclasses import astuple
+from contextlib import suppress
 
 from vgpu_kube import fields
-from vgpu_kubectl.features.resize.policy.plan import plan_resize
+from vgpu_kubectl.features.resize.policy.choice import StepChooser
+from vgpu_kubectl.features.resize.policy.plan import choose_share, plan_choice
 from vgpu_kubectl.features.resize.policy.target import Share, Target, containers_of
-from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
 from vgpu_kubectl.features.sizing.replicas import template_of
-from vgpu_kubectl.features.sizing.sizes import Size
-from vgpu_kubectl.model.amounts import format_quantity
+from vgpu_kubectl.features.sizing.sizes import RequestedTotals, Size, changed_totals
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.transport.errors import Rejected
 
@@ -27,12 +26,11 @@ def resize_command(target: Target, share: Share, size: Size) -> str:
     leaves_no_compute = share.own.cores_percent >= WHOLE_PERCENT  # An extension needs a core too.
     if size == share.limit or (leaves_no_compute and not size.fits_in(share.limit)):
         return ""
-    memory_bytes, cores_percent = astuple(changed_totals(share.limit, size))
-    try:
-        plan_resize(target, None, gpu=share.gpu, memory_bytes=memory_bytes, cores_percent=cores_percent)
-    except Rejected:
-        return ""
-    return _format(target.name, target, RequestedTotals(memory_bytes, cores_percent), share.gpu if target.shares[1:] else None)
+    totals = changed_totals(share.limit, size)
+    with suppress(Rejected):
+        plan_choice(target, None, StepChooser(share=choose_share(target, share.gpu), wanted=totals))
+        return _format(target.name, target, totals, share.gpu if target.shares[1:] else None)
+    return ""
 
 
 def workload_command(targets: Sequence[Target], totals: RequestedTotals) -> str:
@@ -42,26 +40,11 @@ def workload_command(targets: Sequence[Target], totals: RequestedTotals) -> str:
     """
     _, workload, _ = template_of(targets[0].pod)
     is_built_in = (fields.controller(targets[0].pod) or {}).get("apiVersion") in _BUILT_IN
-    return (
-        _format(workload, targets[0], totals, None) if is_built_in and all(len(target.shares) == 1 for target in targets) else ""
-    )
-
-
-def changed_totals(before: Size, after: Size) -> RequestedTotals:
-    """Returns those amounts of `after` that differ."""
-    return RequestedTotals(
-        None if after.memory_bytes == before.memory_bytes else after.memory_bytes,
-        None if after.cores_percent == before.cores_percent else after.cores_percent,
-    )
+    has_one_gpu = all(len(target.shares) == 1 for target in targets)
+    return _format(workload, targets[0], totals, None) if is_built_in and has_one_gpu else ""
 
 
 def _format(subject: str, target: Target, totals: RequestedTotals, gpu: int | None) -> str:
-    flags = {
-        "-n": target.pod["metadata"]["namespace"],
-        "-c": target.container if len(containers_of(target.pod)) > 1 else None,
-        "--gpu": gpu,
-        "--memory": totals.memory_bytes and format_quantity(totals.memory_bytes),
-        "--cores": totals.cores_percent,
-    }
-    words = (word for flag, value in flags.items() if value is not None for word in (flag, str(value)))
-    return shlex.join(("kubectl", "vgpu", "resize", subject, *words))
+    flags = ["-n", target.pod["metadata"]["namespace"], *(["-c", target.container] if len(containers_of(target.pod)) > 1 else [])]
+    flags += [] if gpu is None else ["--gpu", str(gpu)]
+    return f"{shlex.join(('kubectl', 'vgpu', 'resize', subject, *flags))} {totals}"

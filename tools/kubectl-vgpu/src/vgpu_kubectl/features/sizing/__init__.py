@@ -13,5 +13,6 @@ For example, the only pod of deployment/llm has filled its share of 8Gi:
    until the new one is ready, so the edit is a command. For a StatefulSet it would be words, with the risk.
 
 Had the pod used only 3Gi, `peaks` would give the floor of 4Gi, from all pods that the edit changes. `replicas` finds these.
-`shapes` lists every command that advice can print, with the reason why it is safe. Only `facts` and `lasting` do I/O.
+`resize.advice` takes these steps for all three commands. Only `facts` and `lasting` do I/O. Tests accept only the commands in
+`vgpu_testkit.advice.shapes`, which has the reason why each is safe.
 """

@@ -211,13 +211,9 @@ def _command(pod: Document, controller: Controller | None, written: Document, wa
         flags.append(f"--requests={_assignments(requests)}")  # Kubernetes requires both to be equal
     namespace = ("-n", pod["metadata"]["namespace"])
     if controller is None:
-        return " | ".join(
-            (
-                _kubectl("apply", "view-last-applied", f"pod/{pod['metadata']['name']}", *namespace),
-                _kubectl("set", "resources", "--local", "-f", "-", "-o", "yaml", *flags),
-                _kubectl("replace", "--force", "--save-config", *namespace, "-f", "-"),
-            )
-        )
+        read = _kubectl("apply", "view-last-applied", f"pod/{pod['metadata']['name']}", *namespace)
+        edit = _kubectl("set", "resources", "--local", "-f", "-", "-o", "yaml", *flags)
+        return f"{read} | {edit} | {_kubectl('replace', '--force', '--save-config', *namespace, '-f', '-')}"
     return _kubectl("set", "resources", str(controller), *namespace, *flags) if controller.applies_edits else ""
 
 

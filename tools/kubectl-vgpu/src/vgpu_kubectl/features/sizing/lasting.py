@@ -64,13 +64,8 @@ def _editable(pod: Document, controller: Controller | None) -> Controller | None
 def _owner(document: Document) -> _Owner | None:
     if (reference := fields.controller(document)) is None:
         return None
-    return _Owner(
-        reference.get("apiVersion", ""),
-        reference["kind"],
-        document["metadata"]["namespace"],
-        reference["name"],
-        reference.get("uid"),
-    )
+    namespace = document["metadata"]["namespace"]
+    return _Owner(reference.get("apiVersion", ""), reference["kind"], namespace, reference["name"], reference.get("uid"))
 
 
 def _read_all(api: Api, owners: Collection[_Owner]) -> dict[_Owner, Document]:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence
+from dataclasses import astuple, dataclass
 
+from vgpu_kube import fields
+from vgpu_kube.documents import Document
+from vgpu_kube.pods.short_form import GPU
 from vgpu_kubectl.features.sizing import sizes
-from vgpu_state.usage import DeviceUsage
+from vgpu_kubectl.features.sizing.sizes import RequestedTotals
+from vgpu_state.usage import DeviceUsage, NodeUsage
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -19,12 +23,18 @@ class Peak:
     is_complete: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Floor:
-    """The smallest share that is enough for all pods. An amount is None if that is unknown, so that no smaller one is named."""
+def usage_of(nodes: Iterable[NodeUsage], pod: Document, container: str) -> dict[str, DeviceUsage]:
+    """Returns the container's usage by device: that of its current run, or else of its last."""
+    key = pod["metadata"].get("uid"), container
+    runs = (usage for node in nodes for usage in (*node.exited, *node.containers) if (usage.pod_uid, usage.container) == key)
+    return {part.device: part for usage in runs for part in usage.parts}
 
-    memory_bytes: int | None
-    cores_percent: int | None
+
+def has_init_on_gpu(pod: Document) -> bool:
+    """Returns whether an init container has a GPU. Its usage is not known, and it may need more of the same share."""
+    specs = (spec for spec in pod["spec"].get("initContainers") or () if spec.get("restartPolicy") != "Always")
+    resources = (fields.mapping(spec, "resources") for spec in specs)
+    return any(used.get("claims") or GPU in fields.mapping(used, "limits") for used in resources)
 
 
 def measured_peak(use: DeviceUsage | None, *, is_oversubscribed: bool) -> Peak:
@@ -43,15 +53,26 @@ def measured_peak(use: DeviceUsage | None, *, is_oversubscribed: bool) -> Peak:
     )
 
 
-def floor_of(peaks: Sequence[Peak], *, min_observed_s: float = sizes.IDLE_S) -> Floor:
-    """Returns the floor for pods with these peaks. Without any, no pod can lose anything, and the floor is zero."""
-    if not peaks:
-        return Floor(memory_bytes=0, cores_percent=0)
-    if any(peak.observed_s < min_observed_s for peak in peaks):
-        return Floor(memory_bytes=None, cores_percent=None)
-    has_memory = all(peak.is_complete for peak in peaks)
-    has_compute = all(peak.compute_percent for peak in peaks)
-    return Floor(
-        memory_bytes=sizes.shrunk_memory_bytes(max(peak.memory_bytes for peak in peaks)) if has_memory else None,
-        cores_percent=sizes.fitting_cores_percent(max(peak.compute_percent or 0 for peak in peaks)) if has_compute else None,
+def floor_of(peaks: Sequence[Peak], *, min_observed_s: float = sizes.IDLE_S) -> RequestedTotals:
+    """Returns the smallest share that is enough for pods with these peaks. An amount that is not known is None, and must stay.
+
+    Without any peak, no pod can lose anything, and the floor is zero.
+    """
+    is_long = all(peak.observed_s >= min_observed_s for peak in peaks)
+    least = least_size(peaks)
+    return RequestedTotals(
+        least.memory_bytes if is_long and all(peak.is_complete for peak in peaks) else None,
+        least.cores_percent if is_long and all(peak.compute_percent for peak in peaks) else None,
     )
+
+
+def is_measured(floor: RequestedTotals, lowered: RequestedTotals) -> bool:
+    """Returns whether the floor is known for each amount that would be lowered."""
+    return not any(amount and least is None for amount, least in zip(astuple(lowered), astuple(floor), strict=True))
+
+
+def least_size(peaks: Sequence[Peak]) -> sizes.Size:
+    """Returns the peaks with their margin. If they are incomplete, that is only a lower bound of the need."""
+    memory_bytes = max((peak.memory_bytes for peak in peaks), default=0)
+    percent = max((peak.compute_percent or 0 for peak in peaks), default=0)
+    return sizes.Size(memory_bytes and sizes.shrunk_memory_bytes(memory_bytes), percent and sizes.fitting_cores_percent(percent))

@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterable
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
+from vgpu_kubectl.features.advice.risks import owner_of
 from vgpu_kubectl.features.sizing.changes import Controller
 from vgpu_kubectl.model.objects import plugin_resources
 
 TemplateKey = tuple[str, str, str]
 
 _WITH_ONE_TEMPLATE = ("apps/v1", "batch/v1", "v1")
-_SCHEDULED_JOB = re.compile(r"(.+)-[0-9]{8}")  # A CronJob appends the minutes since 1970 to its name.
 
 
 def template_of(pod: Document) -> TemplateKey:
@@ -26,18 +25,6 @@ def template_of(pod: Document) -> TemplateKey:
     metadata, owner = pod["metadata"], fields.controller(pod) or {}
     has_one_template = owner.get("apiVersion", "v1") in _WITH_ONE_TEMPLATE
     return metadata["namespace"], owner_of(pod) or f"pod/{metadata['name']}", "" if has_one_template else _requests(pod)
-
-
-def owner_of(pod: Document) -> str:
-    """Returns the pod's workload, such as "deployment/web", or "" for a bare pod. It reads no other object."""
-    if (owner := fields.controller(pod)) is None:
-        return ""
-    revision = f"-{fields.labels(pod).get('pod-template-hash')}"
-    if owner["kind"] == "ReplicaSet" and owner["name"].endswith(revision):
-        return f"deployment/{owner['name'].removesuffix(revision)}"
-    if owner["kind"] == "Job" and (scheduled := _SCHEDULED_JOB.fullmatch(owner["name"])):
-        return f"cronjob/{scheduled[1]}"
-    return f"{owner['kind'].lower()}/{owner['name']}"
 
 
 def replicas_of(pod: Document, pods: Iterable[Document]) -> list[Document]:

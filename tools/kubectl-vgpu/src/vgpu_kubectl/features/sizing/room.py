@@ -12,14 +12,17 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from vgpu_kube.share_size import MIN_MEMORY_BYTES
-from vgpu_kubectl.features.sizing.sizes import Size, format_amounts
+from vgpu_kubectl.features.sizing.sizes import RequestedTotals, Size
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT, Gpu
+from vgpu_kubectl.model.documents import PublishedGpu
 from vgpu_kubectl.output.lists import listed
-from vgpu_state.units import MIB
-from vgpu_state.usage import NodeUsage
+from vgpu_state.objects.claim_usage import ClaimReading
+from vgpu_state.units import GIB, MIB
+from vgpu_state.usage import DeviceUsage, NodeUsage
 
 _NOISE_BYTES = 128 * MIB  # The driver attributes a little of each GPU's memory to no process.
+_MAX_RESERVE_BYTES = GIB  # dra-plugin before 0.8.0 tells a tenant only the GPU's total, which includes the driver's reserve.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,7 +36,6 @@ class GpuRoom:
 
     node: str
     gpu: int
-    total_bytes: int
     free: Size
     holders: Mapping[str, int]
     foreign_bytes: int = 0
@@ -61,46 +63,67 @@ class GpuRoom:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Allowance:
-    """What a GPU budget or a ResourceQuota has left. An amount is None if it has no limit. `name` starts with "the"."""
+    """What a GPU budget has left. An amount is None if it has no limit."""
 
-    name: str
     free_bytes: int | None = None
     free_percent: int | None = None
 
     def describe(self) -> str:
-        return f"{self.name} has {format_amounts(self.free_bytes, self.free_percent)} left"
+        return f"the namespace's GPU budget has {RequestedTotals(self.free_bytes, self.free_percent).describe()} left"
 
 
-def read_room(gpu: Gpu, *, total_bytes: int, is_exact: bool) -> GpuRoom:
-    """Returns the room of a GPU that publishes `total_bytes` for shares. Compute that the user cannot see counts as free."""
+def is_oversubscribed(source: PublishedGpu | ClaimReading | None) -> bool:
+    """Returns whether a GPU has more memory for shares than it really has, by its ResourceSlice or by a claim's status."""
+    if isinstance(source, ClaimReading):
+        return 0 < (source.part.gpu_memory_bytes or 0) < (source.capacity_bytes or source.part.memory_limit_bytes or 0)
+    return source is not None and source.memory_ratio > WHOLE_PERCENT
+
+
+def read_room(gpu: Gpu, source: PublishedGpu | ClaimReading | None, *, is_exact: bool) -> GpuRoom | None:
+    """Returns the room of a GPU, or None unless the source has its size. Compute that the user cannot see counts as free."""
+    total_bytes, held_back_bytes, free_bytes = gpu.memory_bytes, 0, None
+    if isinstance(source, ClaimReading):
+        total_bytes = source.capacity_bytes or (source.part.gpu_memory_bytes or 0) - _MAX_RESERVE_BYTES
+        free_bytes = source.unreserved_bytes
+    elif source:
+        held_back_bytes = max(total_bytes * WHOLE_PERCENT // source.memory_ratio - total_bytes, 0)
+    if total_bytes <= 0:
+        return None
     holders = Counter[str]()
     for holder in gpu.holders:
         holders[holder.names[0]] += 0 if holder.has_admin_access else holder.memory_bytes
-    free = Size(max(total_bytes - gpu.given_bytes, 0), WHOLE_PERCENT if gpu.is_hidden else gpu.free_percent)
-    return GpuRoom(node=gpu.node, gpu=gpu.number, total_bytes=total_bytes, free=free, holders=+holders, is_exact=is_exact)
+    free_bytes = _least(max(total_bytes - gpu.given_bytes, 0), free_bytes)
+    return GpuRoom(
+        node=gpu.node,
+        gpu=gpu.number,
+        free=Size(free_bytes, WHOLE_PERCENT if gpu.is_hidden else gpu.free_percent),
+        holders=+holders,
+        held_back_bytes=held_back_bytes,
+        is_exact=is_exact,
+        is_oversubscribed=is_oversubscribed(source),
+    )
 
 
-def with_loans(room: GpuRoom, use: NodeUsage) -> GpuRoom:
-    """Adds what the borrowers on the GPU use above their shares."""
-    parts = (part for container in use.containers for part in container.parts if part.device == f"vgpu-{room.gpu}")
-    loans = ((part.memory_used_bytes or 0) - (part.memory_limit_bytes or 0) for part in parts if part.memory_max_bytes)
-    return replace(room, lent_bytes=sum(max(loan_bytes, 0) for loan_bytes in loans))
+def with_usage(room: GpuRoom, use: NodeUsage) -> GpuRoom:
+    """Adds the loans on the GPU, and subtracts what processes outside all shares use, such as a desktop.
 
-
-def without_foreign_memory(room: GpuRoom, use: NodeUsage) -> GpuRoom:
-    """Subtracts what processes outside all shares use, such as a desktop. Only the node's monitor shows that.
-
-    On an oversubscribed GPU, the shares' managed memory would look the same.
+    Only the node's monitor shows those. On an oversubscribed GPU, the shares' managed memory would look the same.
     """
-    gpu = next((gpu for gpu in use.gpus if gpu.number == room.gpu), None)
-    if gpu is None or gpu.memory_used_bytes is None or room.is_oversubscribed or use.unknown:
+    parts = [part for container in use.containers for part in container.parts if part.device == f"vgpu-{room.gpu}"]
+    room = replace(room, lent_bytes=sum(map(borrowed_bytes, parts)))
+    used_bytes = next((gpu.memory_used_bytes for gpu in use.gpus if gpu.number == room.gpu), None)
+    if used_bytes is None or room.is_oversubscribed or use.unknown or any(part.memory_used_bytes is None for part in parts):
         return room
-    used = [part.memory_used_bytes for container in use.containers for part in container.parts if part.gpu_uuid == gpu.uuid]
-    foreign_bytes = gpu.memory_used_bytes - sum(filter(None, used))
-    if None in used or foreign_bytes <= room.held_back_bytes + _NOISE_BYTES:
+    foreign_bytes = used_bytes - sum(part.memory_used_bytes or 0 for part in parts)
+    if foreign_bytes <= room.held_back_bytes + _NOISE_BYTES:
         return room
     free_bytes = max(room.free.memory_bytes + room.held_back_bytes - foreign_bytes, 0)
     return replace(room, free=replace(room.free, memory_bytes=free_bytes), foreign_bytes=foreign_bytes)
+
+
+def borrowed_bytes(part: DeviceUsage) -> int:
+    """Returns what a borrower uses above its share."""
+    return max((part.memory_used_bytes or 0) - (part.memory_limit_bytes or 0), 0) if part.memory_max_bytes else 0
 
 
 def plan_growth(held: Size, wanted: Size, *, least_bytes: int, room: GpuRoom | None, budget: Allowance | None) -> Size:
@@ -119,28 +142,22 @@ def plan_growth(held: Size, wanted: Size, *, least_bytes: int, room: GpuRoom | N
     return Size(memory_bytes=memory_bytes, cores_percent=min(wanted.cores_percent, held.cores_percent + free_percent))
 
 
-def describe_limits(held: Size, wanted: Size, *, holder: str, room: GpuRoom | None, budget: Allowance | None) -> list[str]:
-    """Returns clauses about the GPU of the share of `holder`, and about the budget if that alone keeps it from `wanted`."""
-    clauses = room.describe(holder) if room else []
-    if budget and plan_growth(held, wanted, least_bytes=0, room=None, budget=budget) != wanted:
-        clauses.append(budget.describe())
-    return clauses
+def count_fitting(free: Sequence[Size], size: Size) -> int:
+    """Returns how many shares of this size GPUs with these free amounts hold."""
+    return sum(min(gpu.memory_bytes // size.memory_bytes, gpu.cores_percent // size.cores_percent) for gpu in free)
 
 
 def divide_among(free: Sequence[Size], replicas: int, wanted: Size) -> Size | None:
     """Returns the largest share of at most `wanted` of which GPUs with these free amounts hold one for each replica, if any."""
 
     def is_too_large(memory_bytes: int, cores_percent: int) -> bool:
-        return sum(min(gpu.memory_bytes // memory_bytes, gpu.cores_percent // cores_percent) for gpu in free) < replicas
+        return count_fitting(free, Size(memory_bytes, cores_percent)) < replicas
 
-    cores_percent = bisect_left(range(1, wanted.cores_percent + 1), True, key=partial(is_too_large, MIN_MEMORY_BYTES))
-    if not cores_percent:
+    if not (cores_percent := bisect_left(range(1, wanted.cores_percent + 1), True, key=partial(is_too_large, MIN_MEMORY_BYTES))):
         return None
-    if not is_too_large(wanted.memory_bytes, cores_percent):
-        return Size(memory_bytes=wanted.memory_bytes, cores_percent=cores_percent)
-    sizes = range(MIN_MEMORY_BYTES, wanted.memory_bytes, MIB)
+    sizes = range(MIN_MEMORY_BYTES, wanted.memory_bytes + MIB, MIB)
     fitting = bisect_left(sizes, True, key=partial(is_too_large, cores_percent=cores_percent))
-    return Size(memory_bytes=sizes[fitting - 1], cores_percent=cores_percent)
+    return Size(min(sizes[fitting - 1], wanted.memory_bytes), cores_percent)
 
 
 def _least(*amounts: int | None) -> int:

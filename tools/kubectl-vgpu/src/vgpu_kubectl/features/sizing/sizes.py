@@ -6,7 +6,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Protocol
 
-from vgpu_kube.budgets import Amount
 from vgpu_kube.share_size import MIN_MEMORY_BYTES
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
@@ -34,11 +33,6 @@ class Size:
     def __str__(self) -> str:
         return f"{format_quantity(self.memory_bytes)} and {self.cores_percent} % of the compute"
 
-    @property
-    def amount(self) -> Amount:
-        """Its charge against a budget."""
-        return Amount(memory_bytes=self.memory_bytes, cores_percent=self.cores_percent)
-
     def or_more(self, other: Size) -> Size:
         """Returns the larger memory and the larger compute of the two sizes."""
         return Size(max(self.memory_bytes, other.memory_bytes), max(self.cores_percent, other.cores_percent))
@@ -51,16 +45,40 @@ ZERO = Size(0, 0)
 MINIMUM = Size(MIN_MEMORY_BYTES, 1)
 
 
+@dataclass(frozen=True, slots=True)
+class RequestedTotals:
+    """The amounts that a user requests, or that advice names. None leaves one unchanged. Prints as the flags of `resize`."""
+
+    memory_bytes: int | None
+    cores_percent: int | None
+
+    def __str__(self) -> str:
+        memory = [f"--memory {format_quantity(self.memory_bytes)}"] if self.memory_bytes else []
+        return " ".join([*memory, *([f"--cores {self.cores_percent}"] if self.cores_percent else [])])
+
+    def applied_to(self, size: Size) -> Size:
+        return Size(self.memory_bytes or size.memory_bytes, self.cores_percent or size.cores_percent)
+
+    def describe(self) -> str:
+        """Formats the amounts that are not None, such as "8Gi and 20 % compute"."""
+        memory = [] if self.memory_bytes is None else [format_quantity(self.memory_bytes)]
+        return " and ".join([*memory, *([] if self.cores_percent is None else [f"{self.cores_percent} % compute"])])
+
+
+UNCHANGED = RequestedTotals(None, None)
+
+
+def changed_totals(before: Size, after: Size) -> RequestedTotals:
+    """Returns those amounts of `after` that differ."""
+    return RequestedTotals(
+        None if after.memory_bytes == before.memory_bytes else after.memory_bytes,
+        None if after.cores_percent == before.cores_percent else after.cores_percent,
+    )
+
+
 class _Observed(Protocol):
     @property
     def idle_s(self) -> int | None: ...
-
-
-def format_amounts(memory_bytes: int | None, cores_percent: int | None) -> str:
-    """Formats the amounts that are not None, such as "8Gi and 20 % compute"."""
-    memory = [] if memory_bytes is None else [format_quantity(memory_bytes)]
-    compute = [] if cores_percent is None else [f"{cores_percent} % compute"]
-    return " and ".join([*memory, *compute])
 
 
 def is_idle(part: _Observed, *, after_s: float = IDLE_S) -> bool:

@@ -40,7 +40,11 @@ def plan_removal(placement: Placement, view: NamespaceView | None = None) -> Rem
     if removal := _fewest(placement, lambda node: [_singletons(holder for holder in node.pods if holder.is_terminating)]):
         return _advice(placement, *removal, f"it waits for terminating pods to release their GPUs: {listed(sorted(removal[1]))}")
     if removal := _fewest(placement, lambda node: [_singletons(holder for holder in node.pods if precedes(holder, pod))]):
-        return _advice(placement, *removal, _explain_rollout(placement, removal[1], view))
+        is_enough, claims = placement.replaces_any_predecessor(), placement.claim_documents
+        cause = explain_rollout(
+            placement.document, list(removal[1]), view, lacks="room", is_one_pod_enough=is_enough, claims=claims
+        )
+        return _advice(placement, *removal, cause)
     removal = _least_important(placement)
     if removal is None:
         return None
@@ -158,11 +162,3 @@ def _minimal(placement: Placement, node: Node, holders: Sequence[Names]) -> Name
 def _advice(placement: Placement, node: Node, gone: Names, cause: str) -> RemovalAdvice:
     places = {shown_place(device) for device in placement.allocate(node, gone) or ()}
     return RemovalAdvice(place=f"{places.pop()}," if len(places) == 1 else node.name, holders=tuple(sorted(gone)), cause=cause)
-
-
-def _explain_rollout(placement: Placement, gone: Names, view: NamespaceView | None) -> str:
-    """Explains a stalled rollout. With `maxSurge: 0` a Deployment chooses the old pod to stop, so any one must be enough."""
-    old = [(node, pod.name) for node in placement.snapshot.nodes for pod in node.pods if precedes(pod, placement.pod)]
-    is_enough = all(node not in placement.excluded and placement.fits(node, frozenset((name,))) for node, name in old)
-    claims = placement.claim_documents
-    return explain_rollout(placement.document, list(gone), view, lacks="room", is_one_pod_enough=is_enough, claims=claims)

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from copy import copy
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from decimal import Decimal
 
@@ -13,20 +12,20 @@ from vgpu_kube.extension import target_of_claim
 from vgpu_kube.fields import claim_names
 from vgpu_kube.pods import short_form
 from vgpu_kube.requests.asked import Kind, common_kind
-from vgpu_kube.scheduling.allocator import allocate, allocate_uses
+from vgpu_kube.scheduling.allocator import Usage, allocate
 from vgpu_kube.scheduling.capacity import ZERO
 from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import obstacle, selects_node
 from vgpu_kube.scheduling.volumes import is_accessible
-from vgpu_kubectl.features.why.snapshot import AllocatedClaim, Node, Snapshot, holders_of, read_pod
+from vgpu_kubectl.features.sizing.sizes import Size
+from vgpu_kubectl.features.why.snapshot import Node, Snapshot, holders_of, precedes, read_pod
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.model.requests import extended_claim, parse_claim
 from vgpu_state import driver
 
 Names = frozenset[str]
 NO_HOLDERS: Names = frozenset()
-_REPLICA = "a replica"  # the name of the simulated pods, which no real pod has
 
 
 class Placement:
@@ -59,17 +58,6 @@ class Placement:
             *(holders_of(claim) for claim in claims if fields.allocation(claim) or target_of_claim(claim))
         )
         self.claim_documents, self._volumes = claims, snapshot.find_volumes(pod) or ()
-        self._select_nodes()
-
-    def only_on(self, node: Node) -> Placement:
-        """Deprecated: no command uses it. Returns the placement in a cluster of this one node, without parsing claims again."""
-        narrowed = copy(self)
-        narrowed.snapshot = replace(self.snapshot, nodes=[node])
-        narrowed._select_nodes()  # noqa: SLF001
-        return narrowed
-
-    def _select_nodes(self) -> None:
-        pod, claims, snapshot = self.document, self.claim_documents, self.snapshot
         has_devices = bool(claims or self.extended)
         self.nodes = [
             node
@@ -90,15 +78,10 @@ class Placement:
     def fits(self, node: Node, gone: Names = NO_HOLDERS) -> bool:
         return not self.lacking(node, gone) and self.allocate(node, gone) is not None
 
-    def fill(self, node: Node, gone: Names = NO_HOLDERS) -> Iterator[Node]:
-        """Adds replicas of the pod to a copy of the node while one fits, and yields the node for each."""
-        node, replica = replace(node, holdings=list(node.holdings), pods=list(node.pods)), replace(self.pod, name=_REPLICA)
-        while not self.lacking(node, gone) and (
-            uses := allocate_uses(self.claims_on(node), node.devices, allocations_on(node, gone))
-        ):
-            node.holdings.append(AllocatedClaim(claim=_REPLICA, holders=frozenset((_REPLICA,)), allocations=tuple(uses)))
-            node.pods.append(replica)
-            yield node
+    def replaces_any_predecessor(self) -> bool:
+        """Returns whether the pod fits in the place of each of its predecessors. A Deployment chooses the one to stop."""
+        old = ((node, pod.name) for node in self.snapshot.nodes for pod in node.pods if precedes(pod, self.pod))
+        return all(node not in self.excluded and self.fits(node, frozenset((name,))) for node, name in old)
 
     def has_gpus(self, node: Node) -> bool:
         """Returns whether the pod fits, ignoring CPU, memory and other native resources."""
@@ -172,6 +155,14 @@ class Placement:
 
 def allocations_on(node: Node, gone: Names = NO_HOLDERS) -> list[DeviceUse]:
     return [allocation for holding in node.holdings if not holding.holders <= gone for allocation in holding.allocations]
+
+
+def free_shares(node: Node, devices: Iterable[PoolDevice], gone: Names, tolerations: Sequence[Document] = ()) -> list[Size]:
+    """Returns the free memory and compute of each of these devices that has shares, and no taint but tolerated ones."""
+    usage = Usage(allocations_on(node, gone))
+    shared = (device for device in devices if {"memory", "cores"} <= device.capacities.keys())
+    usable = (device for device in shared if not device.blocking_taints(tolerations))
+    return [Size(usage.available(device, "memory"), usage.available(device, "cores")) for device in usable]
 
 
 def free_amount(node: Node, resource: str, gone: Names = NO_HOLDERS) -> Decimal:

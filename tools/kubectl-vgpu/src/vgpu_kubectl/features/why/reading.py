@@ -13,12 +13,10 @@ from vgpu_kube.scheduling.allocator import DISTINCT_DEVICES_SINCE, FREE_ADMIN_AC
 from vgpu_kube.scheduling.defects import LEAKING_RELEASE, parse_release
 from vgpu_kube.scheduling.devices import read_devices
 from vgpu_kubectl.features.advice import unconverted
-from vgpu_kubectl.features.why.snapshot import Snapshot, read_nodes
+from vgpu_kubectl.features.why.snapshot import Snapshot, full_name, read_nodes
 from vgpu_kubectl.model.dra_objects import find_classes, find_taint_rules
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
-
-_ByNamespace = dict[str, dict[str, Document]]
 
 _MUTATORS = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
 
@@ -39,30 +37,25 @@ def find_snapshot(api: Api) -> Snapshot:
         converts_legacy_names=_has_entry(api, unconverted.LEGACY),
         converts_short_form=converts_short_form(api),
         find_unconverted_cause=partial(find_unconverted_cause, api),
-        find_volumes=partial(_find_volumes, api, cache(partial(read_by_namespace, api, ""))),
+        find_volumes=partial(_find_volumes, api, cache(partial(_read_by_name, api))),
     )
 
 
-def read_by_namespace(api: Api, scope: str, resource: str) -> _ByNamespace | None:
-    """Returns the objects by namespace and name, or None if the user cannot read them."""
-    objects: _ByNamespace = {}
+def _read_by_name(api: Api, resource: str) -> dict[str, Document]:
+    """Returns the objects by `full_name`. There are none if the user cannot list them."""
     with suppress(Forbidden, NotFound):
-        if scope and resource == "namespaces":
-            return {"": {scope: api.get(f"/api/v1/namespaces/{scope}")}}
-        for document in api.in_full().list_all(resource, namespace=scope):
-            objects.setdefault(document["metadata"].get("namespace", ""), {})[document["metadata"]["name"]] = document
-        return objects
-    return None
+        return {full_name(document): document for document in api.in_full().list_all(resource)}
+    return {}
 
 
-def _find_volumes(api: Api, read: Callable[[str], _ByNamespace | None], pod: Document) -> list[Document] | None:
+def _find_volumes(api: Api, read: Callable[[str], dict[str, Document]], pod: Document) -> list[Document] | None:
     """Returns the pod's PersistentVolumes. None if one is hidden, is not bound yet, or serves only one pod at a time."""
     if "nodes" in api.hidden:
         return None
     bound: list[Document] = []
     for name in volumes.claim_names(pod):
-        claim = fields.mapping(read("persistentvolumeclaims") or {}, pod["metadata"]["namespace"], name, "spec")
-        volume = fields.mapping(read("persistentvolumes") or {}, "", claim.get("volumeName", ""))
+        claim = fields.mapping(read("persistentvolumeclaims"), f"{pod['metadata']['namespace']}/{name}", "spec")
+        volume = read("persistentvolumes").get(full_name({"metadata": {"name": claim.get("volumeName")}}))
         if not volume or "ReadWriteOncePod" in fields.sequence(claim, "accessModes"):
             return None
         bound.append(volume)

@@ -17,13 +17,13 @@ from vgpu_kube.requests.asked import CAPACITIES, Kind, RequestedDevices
 from vgpu_kube.requests.limits import WHOLE_PERCENT, RequestCeiling, explain_capacities, explain_too_large
 from vgpu_kube.requests.other_kind import OTHER_KIND, explain_other_kind, with_type
 from vgpu_kube.requests.selectors import explain_selector, shown_value
-from vgpu_kube.scheduling.allocator import MAX_DEVICES, Usage
+from vgpu_kube.scheduling.allocator import MAX_DEVICES
 from vgpu_kube.scheduling.capacity import consumption
 from vgpu_kube.scheduling.claims import Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kubectl.features.why.devices import admin, dynamic_mig
 from vgpu_kubectl.features.why.devices.words import shown_place
-from vgpu_kubectl.features.why.placement import Placement, allocations_on
+from vgpu_kubectl.features.why.placement import NO_HOLDERS, Placement, free_shares
 from vgpu_kubectl.features.why.snapshot import Node
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.documents import format_taint
@@ -277,18 +277,15 @@ def _shortage(request: Request, matching: _ByNode, placement: Placement) -> str:
         return (
             f", but all {len(usable)} are in use" if usable[1:] else f", but the only one is in use ({shown_place(usable[0][1])})"
         )
-    usages = {node: Usage(allocations_on(node)) for node in matching}
-    (memory, cores), device = max(((_free(device, usages[node]), device) for node, device in usable), key=lambda pair: pair[0])
+    rooms = ((free, device) for node, device in usable for free in free_shares(node, [device], NO_HOLDERS, request.tolerations))
+    free, device = max(rooms, key=lambda pair: pair[0])
+    memory, cores = free.memory_bytes, free.cores_percent
     fact = f"; the least allocated GPU has {format_quantity(memory)} and {cores} % left ({shown_place(device)})"
     if memory < (asked.memory_bytes or _memory_bytes(device)):
         return fact
     ratio = int(device.capacities["cores"].total)
     advice = advise_ratio(needed_percent=asked.cores_percent or WHOLE_PERCENT, free_percent=cores, ratio_percent=ratio)
     return f"{fact}; {advice}" if advice else fact
-
-
-def _free(device: PoolDevice, usage: Usage) -> tuple[int, int]:
-    return usage.available(device, "memory"), usage.available(device, "cores")
 
 
 def _memory_bytes(device: PoolDevice) -> int:

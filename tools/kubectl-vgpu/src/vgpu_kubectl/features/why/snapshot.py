@@ -15,8 +15,11 @@ from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import REQUIRED
 from vgpu_kube.scheduling.resources import pod_requests, reserved_requests
 from vgpu_kubectl.features.advice import unconverted
-from vgpu_kubectl.features.sizing.replicas import owner_of
+from vgpu_kubectl.features.advice.risks import owner_of
+from vgpu_kubectl.features.sizing.strategies import SURGING_FIELDS
 from vgpu_kubectl.model.requests import DeviceClassIndex
+
+_SURGING = {kind.lower(): kind for kind in SURGING_FIELDS}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -126,13 +129,14 @@ def read_pod(document: Document) -> Pod:
     metadata, spec = document["metadata"], document["spec"]
     labels = metadata.get("labels") or {}
     revision = labels.get("pod-template-hash") or labels.get("controller-revision-hash", "")
+    kind, _, name = owner_of(document).partition("/")
     return Pod(
         name=full_name(document),
         requests=reserved_requests(document) if spec.get("nodeName") else pod_requests(document),
         priority=spec.get("priority") or 0,
         created=metadata.get("creationTimestamp") or "",
         is_terminating="deletionTimestamp" in metadata,
-        workload=_workload(metadata, revision),
+        workload=f"{_SURGING[kind]} {metadata['namespace']}/{name}" if kind in _SURGING else "",
         revision=revision,
         anti_affinity=required_terms(spec, "podAntiAffinity"),
         has_extended_claim=bool(fields.extended_claim_status(document)),
@@ -157,13 +161,3 @@ def _node(document: Document) -> Node:
         allocatable=read_amounts(status.get("allocatable")),
         capacity=read_amounts(status.get("capacity")),
     )
-
-
-def _workload(metadata: Document, revision: str) -> str:
-    """Returns the kind and name of the pod's workload. A Deployment names its ReplicaSets NAME-REVISION, so none is read."""
-    for owner in metadata.get("ownerReferences") or ():
-        if owner["kind"] == "ReplicaSet" and owner["name"].endswith(f"-{revision}"):
-            return f"Deployment {metadata['namespace']}/{owner['name'].removesuffix(f'-{revision}')}"
-        if owner["kind"] == "DaemonSet":
-            return f"DaemonSet {metadata['namespace']}/{owner['name']}"
-    return ""

@@ -11,10 +11,11 @@ from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL, Amount, is_allocated
 from vgpu_kube.pods.quota_scopes import is_in_scope
 from vgpu_kubectl.features.deprecated.prediction.pace import Pace, Space, plan_pace
 from vgpu_kubectl.features.deprecated.prediction.proposal import NewPod, Proposal
+from vgpu_kubectl.features.deprecated.prediction.quotas import quota_amount, quota_usage
 from vgpu_kubectl.features.deprecated.prediction.state import ClusterState, Namespace
 from vgpu_kubectl.features.why.placement import Names
 from vgpu_kubectl.features.why.snapshot import full_name
-from vgpu_kubectl.features.why.tenant.quotas import quota_amount, quota_usage, resource_of_key
+from vgpu_kubectl.features.why.tenant.quotas import resource_of_key
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.output.lists import listed
 from vgpu_state import driver

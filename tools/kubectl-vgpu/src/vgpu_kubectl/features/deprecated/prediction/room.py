@@ -15,6 +15,7 @@ from vgpu_kube.scheduling import volumes
 from vgpu_kube.scheduling.allocator import Undecided, Usage
 from vgpu_kube.scheduling.claims import DeviceUse, Request
 from vgpu_kube.scheduling.devices import PoolDevice
+from vgpu_kubectl.features.deprecated.methods import fill, only_on
 from vgpu_kubectl.features.deprecated.prediction.pace import Pace, Space, plan_pace
 from vgpu_kubectl.features.deprecated.prediction.proposal import Proposal
 from vgpu_kubectl.features.deprecated.prediction.state import ClusterState
@@ -186,7 +187,7 @@ class Room:
 
     def _place(self, node: Node) -> Placement:
         """Returns the pod's placement on this node alone, so that a large cluster costs only the nodes that are needed."""
-        placement = self._parsed.only_on(self._reserved(node))
+        placement = only_on(self._parsed, self._reserved(node))
         for request in placement.requests:
             if request.asked.device_class not in placement.snapshot.classes.selectors:
                 raise Undecided(f"the device class {request.asked.device_class} is unknown")
@@ -196,7 +197,7 @@ class Room:
 
     def _count_on(self, node: Node, gone: Names) -> int:
         placement, most = self._placement(node), max(self._proposal.count, len(self._proposal.replaced)) + 1
-        return sum(1 for usable in placement.eligible for _ in islice(placement.fill(usable, gone | self._not_running), most))
+        return sum(1 for usable in placement.eligible for _ in islice(fill(placement, usable, gone | self._not_running), most))
 
     def _usable(self, node: Node) -> list[PoolDevice]:
         """Returns the GPUs of which the pod could have a share if they were empty and large enough."""

@@ -13,10 +13,9 @@ from vgpu_kube.documents import Document
 from vgpu_kube.pods.quota_scopes import is_in_scope
 from vgpu_kube.scheduling.allocator import Usage
 from vgpu_kubectl.features.advice.budgets import ChargeCalculator, charged_claims
-from vgpu_kubectl.features.advice.risks import workloads_of
+from vgpu_kubectl.features.deprecated.prediction.quotas import quota_usage
 from vgpu_kubectl.features.why.placement import allocations_on
 from vgpu_kubectl.features.why.snapshot import Node, Snapshot, full_name, holders_of
-from vgpu_kubectl.features.why.tenant.quotas import quota_usage
 
 
 @dataclass(slots=True, kw_only=True)
@@ -123,3 +122,10 @@ def _workload(pod: Document) -> str:
         return f"pod/{pod['metadata'].get('name')}"
     deployments = (name for name in workloads_of(pod) if name.startswith("deployment/"))
     return min(deployments, default=f"{owner['kind']}/{owner['name']}")
+
+
+def workloads_of(pod: Document) -> set[str]:
+    """Returns the pod's owners and their Deployments. A Deployment names its ReplicaSets NAME-REVISION, so none is read."""
+    revision = fields.labels(pod).get("pod-template-hash")
+    owners = {f"{owner['kind'].lower()}/{owner['name']}" for owner in pod["metadata"].get("ownerReferences") or ()}
+    return owners | {owner.replace("replicaset/", "deployment/").removesuffix(f"-{revision}") for owner in owners}

@@ -8,6 +8,7 @@ from functools import cached_property
 
 from vgpu_kube import fields
 from vgpu_kubectl.features.advice import risks
+from vgpu_kubectl.features.deprecated.methods import as_amount
 from vgpu_kubectl.features.deprecated.prediction.fit import Fit, with_verdict
 from vgpu_kubectl.features.deprecated.prediction.proposal import Proposal, propose_restart
 from vgpu_kubectl.features.deprecated.prediction.state import ClusterState
@@ -25,10 +26,9 @@ from vgpu_kubectl.features.recommend.plan import (
     plan_sizes,
 )
 from vgpu_kubectl.features.resize.policy.obstacles import least
-from vgpu_kubectl.features.resize.suggestion import changed_totals
 from vgpu_kubectl.features.sizing import sizes
 from vgpu_kubectl.features.sizing.changes import Controller
-from vgpu_kubectl.features.sizing.sizes import ZERO, Size
+from vgpu_kubectl.features.sizing.sizes import ZERO, Size, changed_totals
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.objects import plugin_resources
 
@@ -85,7 +85,7 @@ class _Planner:
             if keeps_manifest or all(resize.command for resize in resizes):
                 self._cluster = after
                 return [_sized(suggestion, resize, []) for suggestion, resize in zip(group, resizes, strict=True)]
-        restart = propose_restart(first.target.pod, controller, first.target.container, for_all.amount, self._cluster)
+        restart = propose_restart(first.target.pod, controller, first.target.container, as_amount(for_all), self._cluster)
         sizing = plan_sizing(wanted, restart, self._cluster, least_bytes=least_bytes)
         self._cluster, actions = sizing.after, self._restart_actions(first, restart, sizing.restart)
         return [_sized(suggestion, resize, actions) for suggestion, resize in zip(group, sizing.resizes, strict=True)]

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.deprecated.adapters import for_cluster
+from vgpu_kubectl.features.deprecated.methods import as_amount
 from vgpu_kubectl.features.deprecated.prediction.fit import validate_size, with_verdict
 from vgpu_kubectl.features.deprecated.prediction.proposal import propose_restart
 from vgpu_kubectl.features.deprecated.prediction.reading import find_cluster_state
-from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
 from vgpu_kubectl.features.sizing.changes import LastingChange, plan_change
 from vgpu_kubectl.features.sizing.lasting import find_controller
-from vgpu_kubectl.features.sizing.sizes import ZERO, Size
+from vgpu_kubectl.features.sizing.sizes import ZERO, RequestedTotals, Size
 from vgpu_kubectl.transport.api import Api
 
 
@@ -24,6 +24,6 @@ def find_change(api: Api, pod: Document, container: str, wanted: RequestedTotals
     del sizes  # The pod's claims have them.
     controller = find_controller(api, pod)
     cluster = find_cluster_state(api.with_cache("resourceslices"), pod["metadata"]["namespace"])
-    fit = validate_size(propose_restart(pod, controller, container, wanted.applied_to(ZERO).amount, cluster), cluster)
+    fit = validate_size(propose_restart(pod, controller, container, as_amount(wanted.applied_to(ZERO)), cluster), cluster)
     change = plan_change(pod, controller, container, memory_bytes=wanted.memory_bytes, cores_percent=wanted.cores_percent)
     return for_cluster(api, pod, with_verdict(change, fit))

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from vgpu_kube.budgets import Amount
+from vgpu_kubectl.features.deprecated.methods import as_amount
 from vgpu_kubectl.features.deprecated.prediction.fit import Fit, TooLarge, Unknown, reserve, validate_size
 from vgpu_kubectl.features.deprecated.prediction.proposal import NewPod, Proposal
 from vgpu_kubectl.features.deprecated.prediction.state import ClusterState
@@ -15,8 +16,8 @@ from vgpu_kubectl.features.resize.policy.choice import StepChooser
 from vgpu_kubectl.features.resize.policy.obstacles import least as smallest
 from vgpu_kubectl.features.resize.policy.plan import Addition
 from vgpu_kubectl.features.resize.policy.target import Share, Target
-from vgpu_kubectl.features.resize.suggestion import changed_totals, resize_command
-from vgpu_kubectl.features.sizing.sizes import ZERO, Size
+from vgpu_kubectl.features.resize.suggestion import resize_command
+from vgpu_kubectl.features.sizing.sizes import ZERO, Size, changed_totals
 
 
 class Resize(NamedTuple):
@@ -66,7 +67,7 @@ def plan_resizes(resizes: Sequence[Resize], cluster: ClusterState, *, least_byte
 
 def _within(resize: Resize, most: Amount) -> Size:
     """Returns the resize's size, without any growth beyond `most`."""
-    ceiling = most.or_more(resize.share.limit.amount)
+    ceiling = most.or_more(as_amount(resize.share.limit))
     return smallest([resize.size, Size(ceiling.memory_bytes, ceiling.cores_percent)])
 
 
@@ -85,7 +86,7 @@ def _validate_resize(resize: Resize, cluster: ClusterState, least_bytes: int) ->
         return resize._replace(command=command), cluster
     spare_bytes = size.memory_bytes - least_bytes if share.limit.memory_bytes < least_bytes < size.memory_bytes else 0
     proposal = _propose_extension(target, share, added)
-    fit = validate_size(proposal, cluster, least=added.amount - Amount(memory_bytes=spare_bytes))
+    fit = validate_size(proposal, cluster, least=as_amount(added) - Amount(memory_bytes=spare_bytes))
     if isinstance(fit, TooLarge):
         return resize, cluster
     size = Size(size.memory_bytes - added.memory_bytes + fit.size.memory_bytes, size.cores_percent)
@@ -103,4 +104,4 @@ def _propose_extension(target: Target, share: Share, added: Size) -> Proposal:
         )
         return NewPod(manifests.plan_companion(name, target, image="any"), [manifests.plan_claim(name, target, addition)])
 
-    return Proposal(pod=target.pod, size=added.amount, build=build, held=Amount(), is_extension=True)
+    return Proposal(pod=target.pod, size=as_amount(added), build=build, held=Amount(), is_extension=True)

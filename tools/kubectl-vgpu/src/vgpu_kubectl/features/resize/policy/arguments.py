@@ -25,14 +25,9 @@ def parse_pod(text: str) -> str:
 def parse_pod_or_workload(text: str) -> str:
     """Works like `parse_pod`, but returns KIND/NAME of a workload unchanged."""
     kind, slash, _ = text.partition("/")
-    if slash and references.workload_kind(kind):
-        return references.parse_pod_or_workload(text)
-    if slash and kind.lower() not in references.POD:
-        raise ArgumentTypeError(
-            f"{text!r} is not a pod or a built-in workload; use NAME, pod/NAME or a form such as deployment/NAME, and -n for "
-            "another namespace"
-        )
-    return parse_pod(text)
+    if slash and not references.workload_kind(kind) and kind.lower() not in references.POD:
+        raise ArgumentTypeError(f"{text!r} is not a pod or a built-in workload, such as deployment/NAME; use -n for a namespace")
+    return references.parse_pod_or_workload(text) if slash and references.workload_kind(kind) else parse_pod(text)
 
 
 def parse_memory_bytes(text: str) -> int:

@@ -13,8 +13,7 @@ from vgpu_kube.scheduling.claims import DeviceUse, read_allocations
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kubectl.features.resize.policy.obstacles import Obstacle, least, unavoidable
 from vgpu_kubectl.features.resize.policy.target import Share, inherited_request
-from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
-from vgpu_kubectl.features.sizing.sizes import MINIMUM, Size
+from vgpu_kubectl.features.sizing.sizes import MINIMUM, RequestedTotals, Size
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.requests import DeviceClassIndex

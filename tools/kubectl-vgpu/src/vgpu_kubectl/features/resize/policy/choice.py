@@ -5,16 +5,14 @@ A size in a message is always written as the flags that reach it.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from vgpu_kubectl.features.resize.policy.obstacles import Obstacle, least
 from vgpu_kubectl.features.resize.policy.steps import Step, plan_steps, smaller_sizes
 from vgpu_kubectl.features.resize.policy.target import Share
 from vgpu_kubectl.features.resize.policy.usage import UNKNOWN, MemoryUse
-from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
-from vgpu_kubectl.features.sizing.sizes import MINIMUM, ZERO, Size
-from vgpu_kubectl.model.amounts import format_quantity
+from vgpu_kubectl.features.sizing.sizes import MINIMUM, UNCHANGED, ZERO, RequestedTotals, Size, shrunk_memory_bytes
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_state.claims import ComputePolicy
 
@@ -66,7 +64,7 @@ class StepChooser:
         cores = self.wanted.cores_percent and min(self.wanted.cores_percent, most.cores_percent)
         # Keeping an amount exactly means replacing an extension, which needs more room.
         growing = RequestedTotals(_above(memory, limit.memory_bytes), _above(cores, limit.cores_percent))
-        if growing == RequestedTotals(None, None) or not MINIMUM.fits_in(room):
+        if growing == UNCHANGED or not MINIMUM.fits_in(room):
             return None
         options = (
             (wanted, step)
@@ -75,31 +73,19 @@ class StepChooser:
         )
         return next(((wanted, step) for wanted, step in options if step.add.fits_in(room)), None)
 
-    def detour(self, goal: Size) -> Size | None:
-        """Returns a smaller size that fits the usage and frees room for a second resize to `goal`. It prefers one above that."""
-        sizes = self._sizes_that_fit_usage()
-        above, below = (
-            [size for size in sizes if goal.fits_in(size)],
-            [size for size in reversed(sizes) if not goal.fits_in(size)],
-        )
-        return next((size for size in (*above[:_MAX_SIZES], *below[:_MAX_SIZES]) if self._leads_to(size, goal)), None)
-
-    def explain_detour(self, goal: Size) -> Iterator[str]:
-        if (first := self.detour(goal)) is not None:
-            is_blind = self.use.used_bytes is None and first.memory_bytes < goal.memory_bytes
-            condition = f"if the container uses at most {format_quantity(first.memory_bytes)}, " if is_blind else ""
-            yield (
-                f"{condition}resize twice: first `{_flags(first)}`, then `{_flags(goal)}`; "
-                "the second fails if another pod takes the released capacity"
-            )
-
     def explain_smaller_sizes(self, goal: Size) -> Iterator[str]:
-        """Names the sizes nearest to `goal` that only delete extensions."""
-        fitting = self._sizes_that_fit_usage()
+        """Names the sizes nearest to `goal` that only delete extensions.
+
+        None is below the peak with its margin. If the usage is unknown, none is below `goal`, which the user has chosen.
+        """
+        seen_bytes = max(self.use.peak_bytes or 0, self.use.used_bytes or 0)
+        least_bytes = shrunk_memory_bytes(seen_bytes) if seen_bytes else goal.memory_bytes
+        fitting = [size for size in smaller_sizes(self.share) if size.memory_bytes >= least_bytes]
         if nearest := sorted(sorted(fitting, key=lambda size: abs(size.memory_bytes - goal.memory_bytes))[:_MAX_SIZES]):
-            yield f"these sizes only delete extensions, so they need no room: {_either(map(_flags, nearest))}"
+            options = " or ".join(f"`{RequestedTotals(size.memory_bytes, size.cores_percent)}`" for size in nearest)
+            yield f"these sizes only delete extensions, so they need no room: {options}"
         elif smaller_sizes(self.share):
-            yield "every size that only deletes extensions is below the container's usage"
+            yield "no size that only deletes extensions is known to be enough for the container's peak usage"
 
     def rounded_up(self) -> tuple[RequestedTotals, Step] | None:
         """Returns the next larger totals, if the wanted ones leave less than the minimum for an extension."""
@@ -128,29 +114,10 @@ class StepChooser:
     def _count_after(self, step: Step) -> int:
         return len(self.share.extensions) - len(step.remove) + (step.add != ZERO)
 
-    def _sizes_that_fit_usage(self) -> list[Size]:
-        return [size for size in smaller_sizes(self.share) if not self.use.forbids(self.share, size)]
-
-    def _leads_to(self, first: Size, goal: Size) -> bool:
-        removed = replace(self, wanted=_flags(first)).steps()[0].remove
-        room = sum((item.size for item in removed), least(item.spare for item in self.obstacles))
-        share = replace(
-            self.share, extensions=tuple(extension for extension in self.share.extensions if extension not in removed)
-        )
-        return any(step.add.fits_in(room) for step in StepChooser(share=share, wanted=_flags(goal)).steps())
-
 
 def format_with_details(headline: str, details: Sequence[str]) -> str:
     return "\n- ".join(dict.fromkeys([headline, *details]))
 
 
-def _flags(size: Size) -> RequestedTotals:
-    return RequestedTotals(size.memory_bytes, size.cores_percent)
-
-
 def _above(amount: int | None, current: int) -> int | None:
     return amount if amount and amount > current else None
-
-
-def _either(options: Iterable[RequestedTotals]) -> str:
-    return " or ".join(f"`{option}`" for option in options)

@@ -1,19 +1,39 @@
-"""What the running pods of a template hold beyond it, and would lose if an edit replaced them."""
+"""What the running pods of a template hold beyond it, and what else speaks against an edit that replaces them."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
 
 from vgpu_kube.max_memory import MAX_MEMORY
 from vgpu_kube.pods.short_form import written_limits
 from vgpu_kubectl.features.resize.policy.target import Share, Target
-from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
-from vgpu_kubectl.features.sizing.changes import LastingChange
-from vgpu_kubectl.features.sizing.sizes import MINIMUM, ZERO, Size
+from vgpu_kubectl.features.sizing.changes import Controller, LastingChange
+from vgpu_kubectl.features.sizing.sizes import MINIMUM, UNCHANGED, ZERO, RequestedTotals, Size
+from vgpu_kubectl.model.cluster import WHOLE_PERCENT
+from vgpu_state.claims import ComputePolicy
 
-UNCHANGED = RequestedTotals(None, None)
-NOT_HELD = "no pod holds this size yet, so a new one may not start"
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Replicas:
+    """The pods that one edit of a manifest changes.
+
+    `targets` are the containers with GPUs of those that run. `waiting` names those that do not run yet.
+    """
+
+    controller: Controller | None
+    targets: Sequence[Target] = ()
+    waiting: Sequence[str] = ()
+
+    def shares_of(self, container: str) -> list[tuple[Target, Share]]:
+        """Returns the container's shares that the manifest sizes. An attached GPU is none of them."""
+        targets = (target for target in self.targets if target.container == container)
+        return [(target, share) for target in targets for share in target.shares if share.own != ZERO]
+
+
+def usable(share: Share) -> Size:
+    """Returns what the container can use. Unless its policy is `fixed`, that is all idle compute."""
+    return share.limit if share.policy is ComputePolicy.FIXED else Size(share.limit.memory_bytes, WHOLE_PERCENT)
 
 
 def added_totals(own: Size, limit: Size, extensions: int) -> RequestedTotals:
@@ -27,21 +47,19 @@ def added_totals(own: Size, limit: Size, extensions: int) -> RequestedTotals:
     return RequestedTotals(limit.memory_bytes if keeps_memory else None, limit.cores_percent if has_cores else None)
 
 
-def explain_losses(targets: Iterable[Target], container: str = "", edited: RequestedTotals = UNCHANGED) -> Iterator[str]:
-    """Yields a clause for each container whose resize or attached GPU would end with an edit of these totals of `container`."""
-    losing = {
-        target.container: None
-        for target in targets
-        for share in target.shares
-        if _is_lost(share, edited if target.container == container else UNCHANGED)
-    }
-    return (f"new pods lack what a resize has added to container {name}, so put that into the same edit" for name in losing)
-
-
-def explain_maximum(target: Target, edited: RequestedTotals) -> Iterator[str]:
-    """Yields a clause if the copy of a claim needs another maximum. `changes.plan_change` raises that of the short form."""
+def explain_objections(replicas: Replicas, target: Target, edited: RequestedTotals) -> Iterator[str]:
+    """Yields a clause for each reason why an edit of these totals of the target's container must not be a command."""
+    if not all(edited.applied_to(usable(share)).fits_in(usable(share)) for _, share in replicas.shares_of(target.container)):
+        yield "no pod holds this size yet, so a new one may not start"
+    losing = (
+        replica.container
+        for replica in replicas.targets
+        if any(_is_lost(share, edited if replica.container == target.container else UNCHANGED) for share in replica.shares)
+    )
+    for name in dict.fromkeys(losing):
+        yield f"new pods lack what a resize has added to container {name}, so put that into the same edit"
     is_exceeded = any(0 < (share.max_memory_bytes or 0) < (edited.memory_bytes or 0) for share in target.shares)
-    if is_exceeded and target.container not in written_limits(target.pod):
+    if is_exceeded and target.container not in written_limits(target.pod):  # `plan_change` raises that of the short form.
         yield f"a maximum below the share is rejected, so raise or remove the copy's annotation {MAX_MEMORY}"
 
 

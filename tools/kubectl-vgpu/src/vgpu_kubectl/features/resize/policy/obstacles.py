@@ -46,7 +46,7 @@ class Obstacle:
     """Something that prevents an extension. `cause` is the message.
 
     It rules out additions of at least `rejected`, or if that is None, those that exceed `room`. `spare` is certainly free, and
-    grows by what a deleted extension releases. It is negative above a budget or quota.
+    grows by what a deleted extension releases. It is negative above a budget or quota. Only deprecated functions read it.
     """
 
     cause: str

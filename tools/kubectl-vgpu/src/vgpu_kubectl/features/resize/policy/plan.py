@@ -13,8 +13,7 @@ from vgpu_kubectl.features.resize.policy.obstacles import Obstacle, least
 from vgpu_kubectl.features.resize.policy.steps import Step
 from vgpu_kubectl.features.resize.policy.target import Extension, Phase, Share, Target
 from vgpu_kubectl.features.resize.policy.usage import explain_excess, explain_peak
-from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
-from vgpu_kubectl.features.sizing.sizes import MINIMUM, ZERO, Size
+from vgpu_kubectl.features.sizing.sizes import MINIMUM, ZERO, RequestedTotals, Size
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.transport.errors import Rejected
 from vgpu_state import driver
@@ -66,14 +65,6 @@ class NeedsNewPod(Rejected):
     def __init__(self, message: str, wanted: RequestedTotals) -> None:
         super().__init__(message)
         self.wanted = wanted
-
-
-def plan_resize(
-    target: Target, free: FreeCapacity | None, *, gpu: int | None, memory_bytes: int | None, cores_percent: int | None
-) -> Plan:
-    """Plans a resize to these totals; None leaves one unchanged. `free` is None if the user cannot see the free capacity."""
-    choice = StepChooser(share=choose_share(target, gpu), wanted=RequestedTotals(memory_bytes, cores_percent))
-    return plan_choice(target, free, choice)
 
 
 def plan_reset(target: Target, *, gpu: int | None) -> Plan:
@@ -225,7 +216,7 @@ def _no_room_to_resize(target: Target, choice: StepChooser, step: Step, *, is_fr
     elif choice.is_growth and _full_gpu(share) in causes and share.own.cores_percent < WHOLE_PERCENT:
         details += [f"if the GPU has free memory but no free compute, {capacity.RATIO_ADVICE}", capacity.DRY_RUN_ADVICE]
     if not choice.is_growth or (len(share.extensions) >= MAX_EXTENSIONS and not closest):
-        details += [*choice.explain_detour(after), *choice.explain_smaller_sizes(after)]
+        details += choice.explain_smaller_sizes(after)
     return NoRoom(format_with_details(f"cannot resize {target} from {share.limit} to {after}", details), _advised(share, closest))
 
 

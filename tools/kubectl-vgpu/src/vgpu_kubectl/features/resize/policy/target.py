@@ -133,6 +133,13 @@ def read_target(pod: Document, container: str | None, *, claims: Sequence[Docume
     return Target(pod=pod, container=container, shares=shares, extensions=extensions, allows_attach=allows_attach, stale=stale)
 
 
+def read_targets(pod: Document, *, claims: Sequence[Document], pods: Sequence[Document]) -> Iterator[Target]:
+    """Yields the containers that `read_target` accepts. A companion and a pod that does not run have none."""
+    for container in containers_of(pod):
+        with suppress(Rejected):
+            yield read_target(pod, container, claims=claims, pods=pods)
+
+
 def check_running(pod: Document) -> None:
     if (state := pod_state(pod)) != "Running":
         raise Rejected(f"pod {pod['metadata']['name']} is {state}; only the GPUs of a running pod can change")

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from vgpu_kube.quantity import round_up_to_mib
 from vgpu_kubectl.features.resize.policy.target import Share, Target
+from vgpu_kubectl.features.sizing.peaks import usage_of
 from vgpu_kubectl.features.sizing.sizes import ZERO, Size
 from vgpu_kubectl.model.amounts import format_duration, format_quantity
 from vgpu_kubectl.model.documents import gpu_number
-from vgpu_state.usage import ContainerUsage, DeviceUsage, NodeUsage
+from vgpu_state.usage import NodeUsage
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,17 +38,13 @@ Uses = Mapping[int, MemoryUse]
 
 def read_memory_uses(target: Target, nodes: Iterable[NodeUsage]) -> Uses:
     """Returns the target's usage by GPU. A container that has exited uses nothing, but still has its peak."""
-    uses = {}
-    for node in nodes:
-        for gpu, part in _parts(target, node.exited):
-            uses[gpu] = MemoryUse(
-                used_bytes=0, peak_bytes=part.memory_peak_bytes, age_s=part.age_s, max_bytes=part.memory_max_bytes
-            )
-        for gpu, part in _parts(target, node.containers):
-            used = None if part.memory_used_bytes is None else part.memory_used_bytes + (part.virtual_memory_used_bytes or 0)
-            uses[gpu] = MemoryUse(
-                used_bytes=used, peak_bytes=part.memory_peak_bytes, age_s=part.age_s, max_bytes=part.memory_max_bytes
-            )
+    nodes, uses = list(nodes), {}
+    running = usage_of((replace(node, exited=()) for node in nodes), target.pod, target.container)
+    for device, part in usage_of(nodes, target.pod, target.container).items():
+        used = None if part.memory_used_bytes is None else part.memory_used_bytes + (part.virtual_memory_used_bytes or 0)
+        if (gpu := gpu_number(device)) is not None:
+            use = MemoryUse(used_bytes=used, peak_bytes=part.memory_peak_bytes, age_s=part.age_s, max_bytes=part.memory_max_bytes)
+            uses[gpu] = use if device in running else replace(use, used_bytes=0)
     return uses
 
 
@@ -77,12 +74,6 @@ def explain_peak(target: Target, use: MemoryUse, after: Size) -> Iterator[str]:
         size = format_quantity(after.memory_bytes)
         outcome = "depends on borrowed memory" if peak_bytes <= (use.max_bytes or 0) else "would run out of memory"
         yield f"the peak of {target} is {_shown(peak_bytes)}, so the same work {outcome} with {size}"
-
-
-def _parts(target: Target, containers: Iterable[ContainerUsage]) -> Iterator[tuple[int, DeviceUsage]]:
-    for container in containers:
-        if (container.pod_uid, container.container) == (target.pod["metadata"]["uid"], target.container):
-            yield from ((gpu, part) for part in container.parts if (gpu := gpu_number(part.device)) is not None)
 
 
 def _excess(target: Target, share: Share, use: MemoryUse, after: Size) -> str:

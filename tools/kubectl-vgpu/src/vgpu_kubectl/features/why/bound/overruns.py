@@ -41,7 +41,7 @@ class _Report:
 
 
 class OverrunHistory:
-    """The overruns and the foreign state on one pod's GPUs. The Events of an earlier pod with the same name are ignored."""
+    """The overruns and the foreign state on one pod's GPUs. `events` are its own, the newest first, not a namesake's."""
 
     def __init__(self, pod: Document, events: Iterable[Document]) -> None:
         self._reports: list[_Report] = []
@@ -51,8 +51,9 @@ class OverrunHistory:
         uid = pod["metadata"].get("uid")
         own = [event for event in events if event["involvedObject"].get("uid", uid) == uid]
         self._offset = node_clock_offset(own)
-        for event in sorted(own, key=last_seen, reverse=True):
-            if event.get("reason") in REASONS and last_seen(event):
+        self.events = sorted(filter(last_seen, own), key=last_seen, reverse=True)
+        for event in self.events:
+            if event.get("reason") in REASONS:
                 self._add(event)
 
     def on_node_clock(self, moment: datetime) -> datetime:

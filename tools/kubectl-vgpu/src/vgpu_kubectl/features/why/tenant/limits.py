@@ -19,7 +19,7 @@ from vgpu_kube.share_size import MIN_MEMORY_BYTES
 from vgpu_kubectl.features.advice.budgets import ChargeCalculator, charged_claims
 from vgpu_kubectl.features.sizing.peaks import floor_of
 from vgpu_kubectl.features.sizing.replicas import replicas_of
-from vgpu_kubectl.features.sizing.sizes import Size
+from vgpu_kubectl.features.sizing.sizes import RequestedTotals
 from vgpu_kubectl.features.why.snapshot import full_name
 from vgpu_kubectl.features.why.tenant import denials, remedies, rollouts, smaller
 from vgpu_kubectl.features.why.tenant.quotas import claim_usage, pod_usage, resource_of_key
@@ -187,19 +187,16 @@ def _shrink(excesses: Sequence[Excess], pod: Document, claims: Sequence[Document
         free[excess.resource] = min(_for_each_replica(excess, pod, view) // counts[0], free.get(excess.resource, excess.limit))
     is_smaller = all(free[excess.resource] * counts[0] < excess.requested for excess in excesses)
     if is_smaller and all(resource in least and amount >= least[resource] for resource, amount in free.items()):
-        most = Size(memory_bytes=free.get(short_form.MEMORY, 0), cores_percent=free.get(short_form.CORES, 0))
-        yield smaller.explain_within(pod, users[0], view, most)
+        yield smaller.explain_within(
+            pod, users[0], view, RequestedTotals(free.get(short_form.MEMORY), free.get(short_form.CORES))
+        )
 
 
 def _share_instead(excesses: Sequence[Excess], pod: Document, view: NamespaceView) -> Iterator[str]:
     """Yields the largest share that fits, if only memory is short and one container requests whole GPUs."""
     users = plain_gpu_containers(pod)
-    if (
-        len(users) != 1
-        or claim_names(pod)
-        or short_forms(pod)
-        or any(excess.resource != short_form.MEMORY for excess in excesses)
-    ):
+    lacks_only_memory = all(excess.resource == short_form.MEMORY for excess in excesses)
+    if len(users) != 1 or claim_names(pod) or short_forms(pod) or not lacks_only_memory:
         return
     free = min(_for_each_replica(excess, pod, view) for excess in excesses)
     size_bytes = free // max(int(pod_requests(pod).get(WHOLE_GPU_RESOURCE, 1)), 1) // GIB * GIB

@@ -7,27 +7,25 @@ command only if nothing is hidden, and no other pod waits that could take the re
 from __future__ import annotations
 
 import json
+import math
 import shlex
 from collections.abc import Sequence
+from contextlib import suppress
 
-from vgpu_kube import fields
-from vgpu_kube.cel.gpu_choice import USE_GPU
 from vgpu_kube.documents import Document
-from vgpu_kube.scheduling import volumes
-from vgpu_kube.scheduling.nodes import obstacle
+from vgpu_kube.requests.asked import RequestedDevices
+from vgpu_kube.scheduling.allocator import Undecided
 from vgpu_kubectl.features.advice import risks
 from vgpu_kubectl.features.sizing import strategies
 from vgpu_kubectl.features.sizing.changes import LastingChange
-from vgpu_kubectl.features.why.snapshot import Snapshot, full_name, read_pod
-from vgpu_kubectl.features.why.tenant import holdings
-from vgpu_kubectl.features.why.tenant.quotas import quota_usage
-from vgpu_kubectl.features.why.tenant.view import NamespaceView, share_containers
+from vgpu_kubectl.features.why.placement import Placement
+from vgpu_kubectl.features.why.snapshot import full_name, read_pod
+from vgpu_kubectl.features.why.tenant.view import NamespaceView, requested_by, share_containers
+from vgpu_kubectl.features.why.unknowns import unchecked_rules
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.output.lists import listed
 
 _ONE_AT_A_TIME = {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}
-_OF_ROOM = frozenset(("resourceslices", "resourceclaims", "nodes", "pods"))
-_OF_NODES = ("cpu", "memory", "limits.cpu", "limits.memory")
 
 
 def explain_rollout(  # noqa: PLR0913
@@ -75,14 +73,13 @@ def _keeps_old_pods(view: NamespaceView) -> bool:
 
 def _objection(pod: Document, claims: Sequence[Document], view: NamespaceView) -> str:
     """Returns why the old pods must keep running, or ""."""
-    wanted = holdings.requested_by(pod, claims)
-    if not all(holdings.covers(holdings.held_by(old, view), wanted) for old in _running_predecessors(pod, view)):
+    if not all(view.makes_room(old, pod, claims) for old in _running_predecessors(pod, view)):
         return (
             "an old pod does not hold all that the new one needs, so stopping it first could leave neither running; "
             "resize the old pods to the new size, make room, or undo the update"
         )
     peak_bytes = max((peak.memory_bytes for name in share_containers(pod) for peak in view.peaks_of(pod, name)), default=0)
-    if peak_bytes > holdings.largest_bytes(wanted):
+    if peak_bytes > _largest_bytes(requested_by(pod, claims)):
         return f"an old pod has used {format_quantity(peak_bytes)}, which the new share does not hold, so check its size first"
     return ""
 
@@ -106,32 +103,24 @@ def _stop_old_pods(pod: Document, claims: Sequence[Document], view: NamespaceVie
 
 
 def _will_complete(pod: Document, claims: Sequence[Document], view: NamespaceView) -> bool:
-    """Returns whether the user sees all that can keep a new pod from the place of an old one, and nothing does."""
-    snapshot, wanted = view.snapshot, holdings.requested_by(pod, claims)
-    if snapshot is None or not snapshot.hidden.isdisjoint(_OF_ROOM) or view.competitors(pod):
+    """Returns whether the user sees all that can keep the new pod from the place of an old one, and nothing does.
+
+    A pod without a UID was rejected, so its next obstacle is unknown. A smaller share needs the peaks of the old pods.
+    """
+    if (
+        view.snapshot is None
+        or "resourceslices" in view.snapshot.hidden
+        or not pod["metadata"].get("uid")
+        or view.competitors(pod)
+    ):
         return False
+    placement, wanted_bytes = Placement(pod, claims, view.snapshot), _largest_bytes(requested_by(pod, claims))
     is_measured = all(peak.is_complete for name in share_containers(pod) for peak in view.peaks_of(pod, name))
-    return all(
-        _can_replace(pod, old, snapshot)
-        and holdings.is_alike(held := holdings.held_by(old, view), wanted)
-        and (is_measured or holdings.largest_bytes(held) <= holdings.largest_bytes(wanted))
-        for old in _running_predecessors(pod, view)
-    )
+    is_smaller = any(wanted_bytes < _largest_bytes(view.held_by(old)) for old in _running_predecessors(pod, view))
+    with suppress(Undecided):
+        return (is_measured or not is_smaller) and not unchecked_rules(placement, pod) and placement.replaces_any_predecessor()
+    return False
 
 
-def _can_replace(pod: Document, old: Document, snapshot: Snapshot) -> bool:
-    """Returns whether the old pod's node and GPUs accept new pods, and the new pod needs nothing more of them."""
-    node = next((node for node in snapshot.nodes if node.name == old["spec"]["nodeName"]), None)
-    if node is None or obstacle(pod, node.document) or _placement_rules(pod) != _placement_rules(old):
-        return False
-    held = {use.device for holding in node.holdings if full_name(old) in holding.holders for use in holding.allocations}
-    before, after = quota_usage(old, ()), quota_usage(pod, ())
-    is_tainted = any(device.blocking_taints(()) for device in node.devices if device.id in held)
-    return not is_tainted and all(after[name] <= before[name] for name in _OF_NODES)
-
-
-def _placement_rules(pod: Document) -> tuple[object, ...]:
-    spec = pod["spec"]
-    ports = [port.get("hostPort") for container in fields.containers(pod) for port in container.get("ports") or ()]
-    rules = (spec.get(name) or None for name in ("affinity", "topologySpreadConstraints", "schedulerName"))
-    return (*rules, set(filter(None, ports)), volumes.claim_names(pod), fields.annotations(pod).get(USE_GPU))
+def _largest_bytes(requests: Sequence[RequestedDevices]) -> float:
+    return max((asked.memory_bytes or math.inf for asked in requests), default=math.inf)

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from decimal import Decimal
 from typing import Any
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
+from vgpu_kube.extension import target_of_claim
 from vgpu_kube.fields import claim_names
 from vgpu_kube.pods import short_form
 from vgpu_kube.requests.asked import Kind, RequestedDevices
@@ -16,8 +18,9 @@ from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.features.advice import risks
 from vgpu_kubectl.features.sizing import replicas
 from vgpu_kubectl.features.sizing.changes import Controller, LastingChange, is_running
-from vgpu_kubectl.features.sizing.peaks import Peak
+from vgpu_kubectl.features.sizing.peaks import Peak, has_init_on_gpu
 from vgpu_kubectl.features.why.snapshot import Snapshot, precedes, read_pod
+from vgpu_kubectl.model.amounts import quantity
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.requests import parse_requests
 from vgpu_kubectl.output.commands import with_flags
@@ -57,12 +60,9 @@ class NamespaceView:
         return replicas.count_replicas(self.controller, max(revisions.values(), default=1))
 
     def peaks_of(self, pod: Document, container: str) -> Sequence[Peak]:
-        """Returns the container's peaks in the pod's running replicas. An init container may need more of the same GPU."""
-        if not (running := self.running_replicas(pod)):
-            return []
-        resources = (fields.mapping(spec, "resources") for spec in pod["spec"].get("initContainers") or ())
-        has_init = any(used.get("claims") or WHOLE_GPU_RESOURCE in fields.mapping(used, "limits") for used in resources)
-        return [replace(peak, is_complete=peak.is_complete and not has_init) for peak in self.read_peaks(running, container)]
+        """Returns the container's peaks in the pod's running replicas. They do not cover an init container that it adds."""
+        peaks = self.read_peaks(running, container) if (running := self.running_replicas(pod)) else []
+        return [replace(peak, is_complete=False) for peak in peaks] if has_init_on_gpu(pod) else peaks
 
     def format_change(self, pod: Document, change: LastingChange) -> str:
         """Returns the edit, its risk with the pods that wait, and its command for the user's cluster."""
@@ -82,13 +82,33 @@ class NamespaceView:
         names = fields.all_claim_names(pod)
         return [claim for claim in (self.claims() if names else ()) if claim["metadata"]["name"] in names]
 
+    def held_by(self, pod: Document) -> list[RequestedDevices]:
+        """Returns the GPUs that a running pod holds. A single share includes what `resize` has added to it."""
+        own = [claim for claim in self.claims_of(pod) if claim["metadata"]["name"] in claim_names(pod).values()]
+        held, uid = requested_by(pod, own), pod["metadata"].get("uid")
+        extensions = (claim for claim in self.claims() if (target := target_of_claim(claim)) and target.pod.uid == uid)
+        results = [result for claim in (*own, *extensions) for result in fields.allocation_results(claim)]
+        if not results or [(asked.kind, asked.count) for asked in held] != [(Kind.SHARE, 1)]:
+            return held
+        consumed = [fields.consumed_capacity(result) for result in results if result["device"] == results[0]["device"]]
+        memory, cores = (Decimal(sum(quantity(amounts.get(name, 0)) for amounts in consumed)) for name in ("memory", "cores"))
+        return [replace(held[0], memory=memory, cores=cores)]
+
     def makes_room(self, old: Document, pod: Document, claims: Sequence[Document]) -> bool:
-        """Deprecated: use `holdings.covers`. Returns whether `old` holds all GPUs that the pod requests with its `claims`."""
-        in_spec = [claim for claim in self.claims_of(old) if claim["metadata"]["name"] in claim_names(old).values()]
-        held, wanted, resources = list(gpu_requests(in_spec)), list(gpu_requests(claims)), pod_requests(old)
-        has_resources = all(amount <= resources.get(name, 0) for name, amount in pod_requests(pod).items() if "/" in name)
-        is_placed_alike = all(old["spec"].get(field) == pod["spec"].get(field) for field in ("nodeSelector", "affinity"))
-        return is_placed_alike and has_resources and len(held) >= len(wanted) and all(map(_covers, held, wanted))
+        """Returns whether `old` holds all GPUs that the pod requests with its `claims`, and selects its nodes alike."""
+        held, wanted = self.held_by(old), requested_by(pod, claims)
+        rules = ["nodeSelector", "affinity", *(() if claims or short_forms(pod) else ["resourceClaims"])]
+        is_placed_alike = all(old["spec"].get(rule) == pod["spec"].get(rule) for rule in rules)
+        return is_placed_alike and len(held) >= len(wanted) and all(map(_covers, held, wanted))
+
+
+def requested_by(pod: Document, claims: Sequence[Document]) -> list[RequestedDevices]:
+    """Returns what the pod requests with these claims and with extended resources. Without claims, its short form counts."""
+    if not claims and (shares := short_forms(pod)):
+        return list(map(_as_request, shares.values()))
+    resources = sorted((name, int(count)) for name, count in pod_requests(pod).items() if "/" in name)
+    whole = (RequestedDevices(request="", device_class=name, kind=Kind.WHOLE, count=count) for name, count in resources)
+    return [*gpu_requests(claims), *whole]
 
 
 def gpu_requests(claims: Sequence[Document]) -> Iterator[RequestedDevices]:
@@ -117,8 +137,16 @@ def short_forms(pod: Document) -> Mapping[str, Document]:
     return short_form.written_limits(pod) or {name: amounts for name, amounts in limits.items() if short_form.is_share(amounts)}
 
 
+def _as_request(limits: Document) -> RequestedDevices:
+    """Returns the request that the webhook will make of a short form. It has no name yet, and no selectors."""
+    memory = Decimal(quantity(str(limits.get(short_form.MEMORY)))) or None
+    cores = Decimal(quantity(str(limits.get(short_form.CORES, short_form.DEFAULT_CORES_PERCENT))))
+    count = quantity(short_form.written_count(limits))
+    return RequestedDevices(request="", device_class="vgpu-manager", kind=Kind.SHARE, count=count, memory=memory, cores=cores)
+
+
 def _covers(held: RequestedDevices, wanted: RequestedDevices) -> bool:
     """Returns whether `held` is at least `wanted`. An amount of None is the whole GPU, and a count of 0 is all of a node."""
     amounts = ((held.memory, wanted.memory), (held.cores, wanted.cores), (held.count or None, wanted.count or None))
-    is_alike = (held.device_class, held.selectors) == (wanted.device_class, wanted.selectors)
+    is_alike = held.device_class == wanted.device_class or (held.kind, wanted.kind) == (Kind.WHOLE, Kind.SHARE)
     return is_alike and all(had is None or (needed is not None and needed <= had) for had, needed in amounts)

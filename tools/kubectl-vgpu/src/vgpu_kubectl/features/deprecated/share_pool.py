@@ -1,4 +1,4 @@
-"""Counts how many replicas of a pod with whole GPUs would fit if they had shares instead. Pure."""
+"""Deprecated: counts how many replicas of a pod with whole GPUs would fit if they had shares instead. Pure."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from vgpu_kube.pods import short_form
 from vgpu_kube.scheduling.allocator import Undecided
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.resources import pod_requests
+from vgpu_kubectl.features.deprecated.methods import fill
 from vgpu_kubectl.features.why.placement import NO_HOLDERS, Names, Placement
 from vgpu_kubectl.features.why.snapshot import Snapshot
 from vgpu_kubectl.features.why.tenant import taints
@@ -44,7 +45,7 @@ class SharePool:
             if node not in placement.excluded or taints.plan_tolerations(self.pod, [node.document])
         )
         with suppress(Undecided):
-            return len(list(islice(chain.from_iterable(placement.fill(node, gone) for node in nodes), replicas)))
+            return len(list(islice(chain.from_iterable(fill(placement, node, gone) for node in nodes), replicas)))
         return 0
 
     def devices_by_node(self) -> Iterator[list[PoolDevice]]:

@@ -1,4 +1,4 @@
-"""Explains a container whose image does not suit its node's NVIDIA driver. Nothing checks that before it starts."""
+"""Explains a container that fails at its first CUDA call, because of its node's NVIDIA driver or of a signal."""
 
 from __future__ import annotations
 
@@ -21,11 +21,13 @@ _TOO_OLD = re.compile(
 )
 # CUDA's error 803.
 _OTHER_LIBCUDA = re.compile(r"unsupported display driver / cuda driver combination|SYSTEM_DRIVER_MISMATCH|SystemDriverMismatch")
+# Source: vgpu-manager library/src/register.c, which treats any error of waitpid as fatal.
+_WAIT_FAILED = re.compile(r"waitpid failed, error (No child process|Interrupted system call)")
 _LINES = 100
 
 
 def explain_old_driver(api: Api, pod: Document) -> Iterator[str]:
-    """Yields a message for each failed container with a claim whose log has such an error."""
+    """Yields a message for each failed container with a claim whose image does not suit the driver."""
     for container in fields.containers(pod):
         name, node = container["name"], pod["spec"].get("nodeName", "")
         log = read_failed_log(api, pod, name) if fields.claim_references(pod, container) else ""
@@ -39,6 +41,17 @@ def explain_old_driver(api: Api, pod: Document) -> Iterator[str]:
                 f"container {name} loaded a libcuda that does not match the NVIDIA driver of {node}{_versions(api, node)}; "
                 "remove the image's `compat` directory from LD_LIBRARY_PATH, and keep /usr/local/nvidia/lib64 in it: "
                 "docs/operate/driver.md#with-and-without-the-nvidia-container-toolkit"
+            )
+
+
+def explain_signals(api: Api, pod: Document) -> Iterator[str]:
+    """Yields a message for each failed container with a claim whose registration a signal has disturbed."""
+    for container in fields.containers(pod):
+        if fields.claim_references(pod, container) and _WAIT_FAILED.search(read_failed_log(api, pod, container["name"])):
+            yield (
+                f"container {container['name']} exited at its first CUDA call, because the enforcement library does not survive "
+                "an ignored SIGCHLD or a signal handler there; restore the default for SIGCHLD, and make that call before you "
+                "install handlers and timers: docs/operate/enforcement-library.md#signals-at-the-first-cuda-call"
             )
 
 
