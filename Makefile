@@ -13,7 +13,7 @@ SYFT := build/syft
 REQUIRE := @sh tests/check_requirements.sh
 
 .DEFAULT_GOAL := help
-.PHONY: help check has-compiler has-docker has-git has-helm one-node validator-image venv native demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-runner test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu budget-latency resize-time test-benchmarks packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release pin-library check-library image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
+.PHONY: help check has-compiler has-docker has-git has-helm one-node validator-image venv bytecode native demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-runner test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu budget-latency resize-time test-benchmarks packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release pin-library check-library image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
 
 ##@ Try it
 
@@ -84,6 +84,11 @@ $(READY): requirements.lock pyproject.toml
 	touch $@
 
 venv: $(READY)  ## the virtual environment, from requirements.lock
+
+# In a fresh clone, each worker of pytest would compile the same modules at the same time. Errors are ignored, because
+# a suite may need programs that are not installed yet. Its own target reports them.
+bytecode: $(READY)  ## compiles the tests and all that they import
+	-$(BIN)/python -m pytest -qq --collect-only
 
 has-compiler has-docker has-git:
 	$(REQUIRE) $(@:has-%=%)
