@@ -73,7 +73,7 @@ def _unpack(folder: Path) -> Path:
     code = folder / "code"
     for source in list(folder.glob("*/*/src")):
         shutil.copytree(source, code, dirs_exist_ok=True)
-    compileall.compile_dir(code, quiet=1)
+    compileall.compile_dir(code, quiet=1, optimize=2)  # the level of the images, whose services cannot cache byte code
     return code
 
 
