@@ -51,7 +51,7 @@ Boundaries = set[tuple[str, str, bool]]  # host path, path in the container, rea
 
 
 def _documents(path: Path) -> list[dict[str, Any]]:
-    return list(yaml.safe_load_all(path.read_text()))
+    return list(yaml.load_all(path.read_text(), yaml.CSafeLoader))
 
 
 def _pod(path: Path = KUSTOMIZE / "base/daemonset.yaml") -> dict[str, Any]:

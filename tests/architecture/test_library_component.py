@@ -33,7 +33,8 @@ def write_overlay(folder: Path, **fields: Any) -> Path:
 def pods(overlay: Path) -> dict[str, Any]:
     text = subprocess.run([DEPLOY / "render.sh", overlay], stdout=subprocess.PIPE, text=True, check=True).stdout
     assert "APIService" not in text
-    return {d["metadata"]["name"]: d["spec"]["template"]["spec"] for d in yaml.safe_load_all(text) if d["kind"] == "DaemonSet"}
+    documents = yaml.load_all(text, yaml.CSafeLoader)
+    return {d["metadata"]["name"]: d["spec"]["template"]["spec"] for d in documents if d["kind"] == "DaemonSet"}
 
 
 def images(pod: dict[str, Any]) -> list[str]:

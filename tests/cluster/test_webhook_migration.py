@@ -34,7 +34,7 @@ def _documented_overlay(cluster: Cluster, folder: Path) -> dict[str, Object]:
     )
     text = f"resources: [vgpu/overlays/production]\n{example}"
     (folder / "kustomization.yaml").write_text(re.sub(r"\bvgpu/", f"{os.path.relpath(_ROOT, folder)}/deploy/kustomize/", text))
-    objects = yaml.safe_load_all(kubectl(cluster, "kustomize", str(folder)))
+    objects = yaml.load_all(kubectl(cluster, "kustomize", str(folder)), yaml.CSafeLoader)
     return {manifest["kind"]: manifest for manifest in objects if manifest["metadata"]["name"] != "vgpu-manager-limits"}
 
 
