@@ -2,8 +2,8 @@
 
     python admissions.py [--nodes 5000] [--rate 200] [--seconds 30]
 
-It is asked at a steady rate, whether it has answered or not, as users do. Half of the questions are about claims, half about pods
-that use them. The webhook, the API server and the one who asks share this machine.
+Reviews arrive at a steady rate, whether earlier ones were answered or not. Half are of claims, and half of pods that use them.
+The webhook, the API server and the client share this machine.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ import aiohttp
 import yaml
 from large_cluster import SimulatedServer, documents, kubeconfig
 
+from vgpu_placement.control_plane import free_port
 from vgpu_simulator.cluster.certificates import Certificates, Identity
 from vgpu_testkit.cluster.vgpu.pods import claim_spec, pod, request
 from vgpu_testkit.kubectl.api_server import ApiHandler, ApiServer, Object
@@ -37,7 +38,8 @@ from vgpu_webhook.entries.entries import CONFIGURATION
 from vgpu_webhook.entries.policy.paths import secret_paths, with_secret_paths
 
 _CHANGES_EACH_S = 50  # of claims: a pod that starts changes its claim about three times
-_LISTEN, _PROBES = "127.0.0.1:9443", "127.0.0.1:9444"
+_LISTEN = f"127.0.0.1:{free_port()}"
+_PROBES = f"127.0.0.1:{free_port()}"
 _CLASSES = Path(__file__).parents[1] / "deploy/kustomize/base/deviceclasses.yaml"
 # What the API server asks the webhook about. The annotation says that somebody else sees to its trust, so nothing is written.
 _ENTRIES = {
@@ -72,7 +74,7 @@ class _Watched(ApiHandler):
 def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--nodes", type=int, default=5000)
-    parser.add_argument("--rate", type=int, default=200, help="questions in a second")
+    parser.add_argument("--rate", type=int, default=200, help="reviews per second")
     parser.add_argument("--seconds", type=int, default=30)
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:

@@ -32,7 +32,6 @@ _BORROWERS = ("llm", "photos")
 _CONTEXT_MIB, _LOAN_MIB = 300, 5120
 _SETTLE_S = 65
 _CPU_NOISE = 0.05
-_TURNS = 4
 _QUIET_S = 15  # longer than dra-plugin polls faster after a change
 
 
@@ -97,13 +96,14 @@ class _Node:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=int, default=240, help="in which CPU time is measured (default: %(default)s)")
-    seconds = parser.parse_args().seconds
-    if seconds < 1:
-        parser.error("--seconds must be at least 1")
-    asyncio.run(_run(seconds))
+    parser.add_argument("--turns", type=int, default=4, help="how often a borrower frees its memory (default: %(default)s)")
+    options = parser.parse_args()
+    if min(options.seconds, options.turns) < 1:
+        parser.error("--seconds and --turns must be at least 1")
+    asyncio.run(_run(seconds=options.seconds, turns=options.turns))
 
 
-async def _run(seconds: int) -> None:
+async def _run(*, seconds: int, turns: int) -> None:
     async with AsyncExitStack() as stack:
         root = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         nodes = (
@@ -115,7 +115,7 @@ async def _run(seconds: int) -> None:
             await node.start(stack)
         for name in _BORROWERS:
             await lending.wait_for_limit(name, allows_loan=True)
-        await asyncio.sleep(_SETTLE_S)
+        await asyncio.sleep(min(_SETTLE_S, seconds))
         before_ms = [node.cpu_ms() for node in nodes]
         await asyncio.sleep(seconds)
         used_ms = [
@@ -123,16 +123,16 @@ async def _run(seconds: int) -> None:
             for node, earlier in zip(nodes, before_ms, strict=True)
         ]
         _print_costs([[milliseconds * 3.6 / seconds for milliseconds in node_ms] for node_ms in used_ms])
-        delays_s = await _take_turns(lending)
+        delays_s = await _take_turns(lending, turns)
     print(f"\nFreed memory reached the other borrower after {', '.join(f'{delay_s:.1f}' for delay_s in delays_s)} s.")
     print(targets.at_most("the longest delay in s", max(delays_s), target=10))
 
 
-async def _take_turns(node: _Node) -> list[float]:
+async def _take_turns(node: _Node, turns: int) -> list[float]:
     """Returns the seconds from each free until the other borrower's limit allows the same amount."""
     delays_s = []
     holder, waiter = _BORROWERS
-    for turn in range(_TURNS):
+    for turn in range(turns):
         node.use({holder: _LOAN_MIB})
         await node.wait_for_limit(waiter, allows_loan=False)
         await asyncio.sleep(_QUIET_S + 0.2 + turn)  # each free has another position between two polls

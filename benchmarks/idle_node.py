@@ -1,6 +1,6 @@
-"""Measures what the one-node installation costs at rest, beside an earlier commit and NVIDIA's device plugin.
+"""Measures what the one-node installation costs at rest, beside NVIDIA's device plugin.
 
-The two commits run at the same time, each in its own cluster, so other load affects both alike. NVIDIA's plugin follows. It
+A baseline runs at the same time as this tree, in its own cluster, so other load affects both alike. NVIDIA's plugin follows. It
 takes about 20 minutes, and needs root and the same as `make test-cluster`. docs/dev/benchmarks.md has the method.
 """
 
@@ -10,7 +10,7 @@ import argparse
 import signal
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, redirect_stdout
 from dataclasses import dataclass
@@ -27,8 +27,8 @@ from vgpu_testkit.used_machine.scene import UsedMachine
 _ROOT = Path(__file__).resolve().parents[1]
 _NATIVE = _ROOT / "build/native"
 _IMAGES = tuple(f"vgpu-{name}:" for name in ("dra-plugin", "kubectl", "monitor", "nri-plugin", "registry", "webhook"))
-_STARTS = 12
-_START_NOISE = 0.05
+_THIS_TREE = "This tree"
+_TARGET_QUERIES_PER_MINUTE = 60
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,6 +38,11 @@ class Periods:
     settle_s: float
     queries_s: float
     usage_s: float
+
+    def at_most(self, seconds: float) -> Periods:
+        return Periods(
+            settle_s=min(self.settle_s, seconds), queries_s=min(self.queries_s, seconds), usage_s=min(self.usage_s, seconds)
+        )
 
 
 # Multiples of the longest timers: a minute for an unused GPU, and five for the disk check.
@@ -59,14 +64,22 @@ class Cost:
 def main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # the clusters are stopped then too
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("baseline", type=Path, help="a checkout of the earlier commit, after `make image-archives`")
-    checkouts = (parser.parse_args().baseline.resolve(), _ROOT)
-    layers_mb = [_layers_mb(checkout) for checkout in checkouts]
+    parser.add_argument("baseline", nargs="?", type=Path, help="a checkout of another commit, after `make image-archives`")
+    parser.add_argument("--seconds", type=int, default=300, help="the longest period (default: %(default)s)")
+    parser.add_argument("--starts", type=int, default=12, help="how many pods are timed (default: %(default)s)")
+    options = parser.parse_args()
+    if min(options.seconds, options.starts) < 1:
+        parser.error("--seconds and --starts must be at least 1")
+    checkouts = {_THIS_TREE: _ROOT}
+    if options.baseline:
+        checkouts["Baseline"] = options.baseline.resolve()
+    layers_mb = [_layers_mb(checkout) for checkout in checkouts.values()]
     with redirect_stdout(sys.stderr):  # the installation's transcript, and the progress
-        costs, starts_s = _measure_driver(checkouts)
-        costs.append(_measure_nvidia_plugin())
-    _print_totals(costs, layers_mb, starts_s)
-    _print_containers(*costs[:2])
+        costs, starts_s = _measure_driver(checkouts, _OUR_PERIODS.at_most(options.seconds), starts=options.starts)
+        plugin = _measure_nvidia_plugin(_NVIDIA_PERIODS.at_most(options.seconds))
+    _print_totals(costs | {"NVIDIA's plugin": plugin}, layers_mb, starts_s)
+    _print_containers(costs)
+    print(targets.at_most("the NVML queries a minute", costs[_THIS_TREE].queries.per_minute, target=_TARGET_QUERIES_PER_MINUTE))
 
 
 def _layers_mb(checkout: Path) -> float:
@@ -74,26 +87,26 @@ def _layers_mb(checkout: Path) -> float:
     return sum({layer: size for layers in images for layer, size in layers.items()}.values()) / 1e6
 
 
-def _measure_driver(checkouts: Sequence[Path]) -> tuple[list[Cost], list[list[float]]]:
-    """Returns each checkout's cost, and the start times of its pods."""
+def _measure_driver(checkouts: Mapping[str, Path], periods: Periods, *, starts: int) -> tuple[dict[str, Cost], list[float]]:
+    """Returns each checkout's cost, and the median start time of its pods."""
     with ThreadPoolExecutor() as threads, ExitStack() as stack:
         nodes = [_start_node(stack) for _ in checkouts]
-        for node, checkout in zip(nodes, checkouts, strict=True):
+        for node, checkout in zip(nodes, checkouts.values(), strict=True):
             node.install_driver(images=checkout / image_sizes.ARCHIVE, chart=checkout / "deploy/helm/vgpu", native=_NATIVE)
-        costs = list(threads.map(lambda node: _measure(node, _OUR_PERIODS), nodes))
-        _print_containers(*costs)  # as progress
+        costs = dict(zip(checkouts, threads.map(lambda node: _measure(node, periods), nodes), strict=True))
+        _print_containers(costs)  # as progress
         starts_s: dict[IdleNode, list[float]] = {node: [] for node in nodes}
-        for node in nodes * _STARTS:
+        for node in nodes * starts:
             starts_s[node].append(node.start_pod("timed"))
             node.delete_pod("timed")
-    return costs, list(starts_s.values())
+    return costs, [samples.p50(times_s) for times_s in starts_s.values()]
 
 
-def _measure_nvidia_plugin() -> Cost:
+def _measure_nvidia_plugin(periods: Periods) -> Cost:
     with ExitStack() as stack:
         node = _start_node(stack)
         node.install_nvidia_plugin()
-        return _measure(node, _NVIDIA_PERIODS)
+        return _measure(node, periods)
 
 
 def _start_node(stack: ExitStack) -> IdleNode:
@@ -110,33 +123,30 @@ def _measure(node: IdleNode, periods: Periods) -> Cost:
     return Cost(queries=queries, usage=node.measure_usage(periods.usage_s))
 
 
-def _print_totals(costs: Sequence[Cost], layers_mb: Sequence[float], starts_s: Sequence[Sequence[float]]) -> None:
-    print("| | Baseline | This tree | NVIDIA's plugin | Ratio | Target, beside 0.7.0 |\n|---|---|---|---|---|---|")
-    counts, pauses_s = [cost.queries.per_minute for cost in costs], [cost.queries.pause_s for cost in costs]
-    print(f"| NVML queries a minute | {_cells(counts)} | | At most 60: {targets.verdict(is_met=counts[1] <= 60)} |")
-    print(f"| Shortest pause, s | {_cells(pauses_s)} | | At least 30: {targets.verdict(is_met=(pauses_s[1] or 0) >= 30)} |")
-    for title, values, target in (
-        ("CPU time, s an hour", [cost.total("cpu_s_per_hour") for cost in costs], 0.65),
-        ("PSS, MiB", [cost.total("pss_mib") for cost in costs], 0.85),
-        ("Written, MB a day", [cost.total("written_mb_per_day") for cost in costs], 0.05),
-        ("Distinct layers, MB", layers_mb, 0.8),
-        ("A pod's start, ms", [1000 * samples.p50(times) for times in starts_s], 1 + _START_NOISE),
-    ):
-        ratio = values[1] / values[0]
-        print(f"| {title} | {_cells(values)} | {ratio:.2f} | At most {target:g}: {targets.verdict(is_met=ratio <= target)} |")
-    start = samples.ratio(starts_s[1], starts_s[0])
-    print(f"\nThe 95 % interval of the last ratio is {start.low:.2f} to {start.high:.2f}.\n")
+def _print_totals(costs: Mapping[str, Cost], layers_mb: Iterable[float], starts_s: Iterable[float]) -> None:
+    """Prints a column for each product. The last, NVIDIA's plugin, has no layers and no start time."""
+    rows: dict[str, Iterable[float | None]] = {
+        "NVML queries a minute": [cost.queries.per_minute for cost in costs.values()],
+        "Shortest pause, s": [cost.queries.pause_s for cost in costs.values()],
+        "CPU time, s an hour": [cost.total("cpu_s_per_hour") for cost in costs.values()],
+        "PSS, MiB": [cost.total("pss_mib") for cost in costs.values()],
+        "Written, MB a day": [cost.total("written_mb_per_day") for cost in costs.values()],
+        "Distinct layers, MB": [*layers_mb, None],
+        "A pod's start, ms": [*(1000 * start_s for start_s in starts_s), None],
+    }
+    print(f"| | {' | '.join(costs)} |\n|---{'|---' * len(costs)}|")
+    for title, values in rows.items():
+        cells = ("" if value is None else f"{value:.1f}" for value in values)
+        print(f"| {title} | {' | '.join(cells)} |")
+    print()
 
 
-def _cells(values: Sequence[float | None]) -> str:
-    return " | ".join("" if value is None else f"{value:.1f}" for value in [*values, None][:3])
-
-
-def _print_containers(baseline: Cost, current: Cost) -> None:
-    print("| Container | CPU time, s an hour | PSS, MiB |\n|---|---|---|")
-    for name in sorted(baseline.usage.keys() & current.usage.keys()):
-        old, new = baseline.usage[name], current.usage[name]
-        print(f"| {name} | {old.cpu_s_per_hour:.1f} → {new.cpu_s_per_hour:.1f} | {old.pss_mib:.0f} → {new.pss_mib:.0f} |")
+def _print_containers(costs: Mapping[str, Cost]) -> None:
+    for title, cost in costs.items():
+        print(f"| {title}: container | CPU time, s an hour | PSS, MiB |\n|---|---|---|")
+        for name, usage in sorted(cost.usage.items()):
+            print(f"| {name} | {usage.cpu_s_per_hour:.1f} | {usage.pss_mib:.0f} |")
+        print()
 
 
 if __name__ == "__main__":

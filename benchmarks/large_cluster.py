@@ -1,6 +1,6 @@
 """How long `kubectl vgpu top` takes in a large cluster, and how much memory: with simulated documents, and the real kubectl.
 
-    python large_cluster.py [--nodes 5000]
+    python large_cluster.py [--nodes 5000] [--rounds 5]
 
 Each node has eight H100 as dra-plugin publishes them, and a claim on each GPU.
 """
@@ -26,7 +26,6 @@ from vgpu_testkit.dra.values import INVENTORY
 from vgpu_testkit.kubectl.api_server import ApiHandler, ApiServer, Object
 from vgpu_testkit.kubectl.documents import claim
 
-_ROUNDS = 5
 _UID = "b5b1db6b-d7cd-4439-9544-40a50c4423d7"
 
 
@@ -46,6 +45,7 @@ class _Ready(ApiServer):
 def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--nodes", type=int, default=5000)
+    parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("arguments", nargs="*", default=["top"], help="of kubectl vgpu")
     options = parser.parse_args()
     # A process of its own: a program that is started by a large one counts as large too.
@@ -56,7 +56,7 @@ def main() -> None:
         serving.start()
         while not config.exists():
             time.sleep(0.1)
-        for number in range(_ROUNDS + 1):
+        for number in range(options.rounds + 1):
             _measure([*options.arguments, f"--kubeconfig={config}"], is_shown=number > 0)  # the first one fills the server
         serving.kill()
 
@@ -81,6 +81,8 @@ def _measure(arguments: list[str], *, is_shown: bool) -> None:
         took = time.monotonic() - began
         said.seek(0)
         lines = len(said.readlines())
+    if process.returncode:
+        sys.exit(f"the command exited with {process.returncode}, so the figure would be wrong")
     if is_shown:
         print(f"{took:.2f} s, {most >> 20} MiB; {lines} lines")
 

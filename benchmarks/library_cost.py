@@ -29,7 +29,6 @@ _Samples = dict[str, list[float]]
 _SOURCES = Path(__file__).with_name("library_cost_native")
 _STUB_DIR = "/etc/stub"
 _LIMIT_BYTES = 8 << 30
-_ROUNDS = 5
 _GRACE_S = 90  # beyond the warm-up, a throttled burst may end late
 _SHARE = Slot(
     uuid="GPU-11111111-1111-1111-1111-111111111111",
@@ -74,6 +73,7 @@ class _Bench:
 
     library: Path
     folder: Path
+    timeout_s: int
 
     def run_on_one_gpu(self, slot: Slot | None, *commands: tuple[str, ...]) -> _Samples:
         """Runs each command in a container of its own, all at once."""
@@ -90,7 +90,7 @@ class _Bench:
         env |= {container_abi.ENV_CONTAINER_NAME: "main", container_abi.ENV_REGISTER_UUID: "benchmark"}
         env |= {"PATH": os.defpath, "LD_LIBRARY_PATH": _STUB_DIR, "STUB_GPU_FD": str(gpu_fd), "STUB_PROCESS": str(number)}
         enter = ["unshare", "--map-root-user", "--mount", "sh", "-c", _ENTER, container_abi.LIBRARY if slot else ""]
-        timeout_s = _GRACE_S + sum(map(int, command[1:]))
+        timeout_s = self.timeout_s
         with tempfile.TemporaryDirectory(dir=self.folder) as root:
             self._write_container(root, slot or _SHARE)
             try:
@@ -123,15 +123,18 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("library", type=Path, help="libvgpu-control.so; see docs/operate/hardware-check.md#get-the-library")
     parser.add_argument("--seconds", type=int, default=120, help="beside the bursty neighbor (default: %(default)s)")
+    parser.add_argument("--rounds", type=int, default=5, help="of the timed calls (default: %(default)s)")
+    parser.add_argument("--launches", type=int, default=50_000, help="in each timed batch (default: %(default)s)")
     options = parser.parse_args()
-    if options.seconds < 1:
-        parser.error("--seconds must be at least 1")
+    if min(options.seconds, options.rounds, options.launches) < 1:
+        parser.error("--seconds, --rounds and --launches must be at least 1")
     try:
         if fault := probe.probe_library(options.library.read_bytes()):
             parser.error(f"{options.library} {fault}")
         with tempfile.TemporaryDirectory() as folder:
             _build_stub(Path(folder, "stub"))
-            results = _measure(_Bench(library=options.library, folder=Path(folder)), options.seconds)
+            bench = _Bench(library=options.library, folder=Path(folder), timeout_s=_GRACE_S + options.seconds)
+            results = _measure(bench, rounds=options.rounds, launches=options.launches, seconds=options.seconds)
     except (OSError, _ProgramFailed) as exc:
         sys.exit(f"{parser.prog}: {exc}")
     print(f"| Median | {' | '.join(results)} |\n|---{'|---' * len(results)}|")
@@ -148,11 +151,11 @@ def _build_stub(folder: Path) -> None:
     (folder / "libnvidia-ml.so.1").symlink_to("libcuda.so.1")
 
 
-def _measure(bench: _Bench, seconds: int) -> dict[str, _Samples]:
+def _measure(bench: _Bench, *, rounds: int, launches: int, seconds: int) -> dict[str, _Samples]:
     results: dict[str, _Samples] = {kind: defaultdict(list) for kind in _KINDS}
-    for _ in range(_ROUNDS):
+    for _ in range(rounds):
         for kind, slot in _KINDS.items():
-            samples = bench.run_on_one_gpu(slot, ("calls",))
+            samples = bench.run_on_one_gpu(slot, ("calls", str(launches)))
             if slot and samples["total_bytes"] != [_LIMIT_BYTES]:
                 raise _ProgramFailed(f"{bench.library} did not apply the memory limit, so its cost cannot be measured")
             for name, values in samples.items():

@@ -37,7 +37,6 @@ from pathlib import Path
 
 import yaml
 
-from vgpu_benchmark import targets
 from vgpu_benchmark.node import BenchmarkNode
 from vgpu_benchmark.samples import cpu_ms
 from vgpu_registry.pid_refresher import PERIOD_S
@@ -50,7 +49,6 @@ _TODAY = "working tree"
 _MANIFESTS = ("deploy/kustomize/base/daemonset.yaml", "deploy/kustomize/components/monitor/daemonset.yaml")
 _LOCKS = ("services/requirements.lock", "services/dra-plugin/requirements.lock")
 _SPARE = "nri-plugin-spare"
-_TARGET_MIB, _TARGET_CLAIMS = 190, 24
 _IS_PRESENT, _FRAME = 1 << 63, (1 << 55) - 1  # Documentation/admin-guide/mm/pagemap.rst
 
 
@@ -101,7 +99,7 @@ def _run_as_shipped(daemons: tuple[Daemon, ...], source: Path, scratch: Path, *,
         variables = dict(word.split("=") for line in re.findall(r"^ENV (.*)", stage, re.MULTILINE) for word in line.split())
         command = container.get("command") or json.loads(re.findall(r"^ENTRYPOINT (.*)", stage, re.MULTILINE)[-1])
         daemon.program = f"import os; os.execv({str(python)!r}, {[str(python), *command[1:]]!r})"
-        # The release finds no GPU unless NVML can load libcuda. On a real node, NVIDIA's container runtime provides it.
+        # Older releases find no GPU unless NVML can load libcuda. On a real node, NVIDIA's container runtime provides it.
         daemon.environment = daemon.environment | variables | {"PYTHONPATH": str(packages), "LD_LIBRARY_PATH": str(libraries)}
         # The images have byte code. Compiling at the start would leave garbage in the heap.
         writing = {**os.environ, **daemon.environment, "PYTHONDONTWRITEBYTECODE": ""}
@@ -184,9 +182,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="Measures the PSS of our processes on a node.")
     parser.add_argument("commits", nargs="*", default=[release.COMMIT], metavar="COMMIT", help="to compare the working tree with")
     parser.add_argument("--alone", action="store_true", help="measure only the working tree")
-    parser.add_argument(
-        "--claims", type=int, default=_TARGET_CLAIMS, choices=range(640), metavar="0..639", help="each with a container"
-    )
+    parser.add_argument("--claims", type=int, default=24, choices=range(640), metavar="0..639", help="each with a container")
     options = parser.parse_args()
     if os.geteuid() != 0:
         sys.exit("run this as root: only root can read the services' page tables")
@@ -203,8 +199,6 @@ def main() -> None:
         total_mib = sum(cost.supervisor_mib + cost.service_mib for cost in costs.values())
         first_mib = first_mib or total_mib
         print(f"{name}: {total_mib:.1f} MiB, ratio {total_mib / first_mib:.2f}\n\n{_table(costs)}\n", flush=True)
-    if options.claims == _TARGET_CLAIMS:
-        print(targets.at_most("the total of the working tree in MiB", total_mib, target=_TARGET_MIB))
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """How long a preemption takes beside a device plugin's, and what it costs the controller on a large, full cluster.
 
-    python preemption.py [--nodes 1000] [--pods 9] [--release 1.37]
+    python preemption.py [--nodes 1000] [--pods 9] [--cases NAME ...] [--release 1.37]
 
 The control plane and the controller are real. Victims have a grace period of 1 s. With --nodes 0, it measures only the times.
 """
@@ -12,6 +12,7 @@ import signal
 import statistics
 import threading
 import time
+from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from http.client import HTTPException
 
@@ -26,6 +27,7 @@ from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, share
 from vgpu_testkit.preemption.cases import CASES, run_case
 from vgpu_testkit.preemption.rig import PLAIN, Rig, Site, running_rig, wait_for
 
+_CASES = {case.__name__: case for case in CASES}
 _SHARES_PER_NODE, _IDLE_S = 24, 12
 _TARGET_DELAY_S, _TARGET_CPU_RATIO, _TARGET_MIB = 2, 1, 300
 _TARGET_CASE_DELAY_S, _TARGET_TAINT_S = 5, 2
@@ -49,12 +51,13 @@ def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--nodes", type=int, default=1000)
     parser.add_argument("--pods", type=int, default=9)
+    parser.add_argument("--cases", nargs="+", choices=_CASES, default=list(_CASES), help="default: all")
     parser.add_argument("--release", default=DEFAULT_RELEASE)
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the cluster is stopped
     programs = find_programs()[options.release]
     _measure_delay(programs, options.pods)
-    _measure_cases(programs)
+    _measure_cases(programs, options.cases)
     if options.nodes:
         _measure_cost(programs, options.nodes, options.pods)
 
@@ -78,16 +81,17 @@ def _bind_s(rig: Rig, *, has_plugin: bool) -> float:
         return float(rig.bound_s[site.pods("new")[0]["metadata"]["uid"]] - began_s)
 
 
-def _measure_cases(programs: Programs) -> None:
-    """Runs each case of the cluster tests beside 50 pending pods, and measures how long its node is tainted."""
+def _measure_cases(programs: Programs, names: Sequence[str]) -> None:
+    """Runs these cases of the cluster tests beside 50 pending pods, and measures how long its node is tainted."""
     taints_s: list[float] = []
     with running_rig(programs) as rig:
         rig.start()
         version = rig.api.get("/api/v1/nodes")["metadata"]["resourceVersion"]
         threading.Thread(target=_time_taints, args=(rig, version, taints_s), daemon=True).start()
-        for case in CASES:
+        for name in names:
+            case = _CASES[name]
             plugin, ours = run_case(rig, case, "plugin"), run_case(rig, case, "dra")
-            print(f"{case.__name__}: {plugin.victims} victims in {plugin.duration_s:.1f} s with a device plugin, ", end="")
+            print(f"{name}: {plugin.victims} victims in {plugin.duration_s:.1f} s with a device plugin, ", end="")
             print(f"{ours.victims} in {ours.duration_s:.1f} s with DRA")
             print(
                 targets.at_most("the difference in s", ours.duration_s - plugin.duration_s, target=_TARGET_CASE_DELAY_S),

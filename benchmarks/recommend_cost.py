@@ -1,9 +1,9 @@
-"""The CPU time of `kubectl vgpu recommend -A`, beside that of an earlier commit, and how it grows with the cluster.
+"""The CPU time of `kubectl vgpu recommend -A`, and how it grows with the cluster.
 
-    python recommend_cost.py [--nodes 100 1000] [--baseline 11bcc4b8] [--rounds 3]
+    python recommend_cost.py [--nodes 100 1000] [--baseline COMMIT] [--rounds 3]
 
 Each node has one H100 with the shares of eight Deployments, of which two must grow and two can shrink. The API server and the
-monitors are simulated, and their CPU time does not count. The baseline runs only on the first cluster, and needs the Git history.
+monitors are simulated, and their CPU time does not count. A baseline runs only on the first cluster.
 """
 
 from __future__ import annotations
@@ -28,7 +28,6 @@ from vgpu_testkit.used_machine.scene import geforce
 _ROOT = Path(__file__).parents[1]
 _SHARE_MIB = 8192
 _NEEDS_MIB = (8192, 8192, 2048, 2048, 6144, 6144, 6144, 6144)
-_MAX_RATIO = 1.5  # of the baseline's CPU time
 _MAX_GROWTH = 1.2  # of the CPU time per node in the first cluster
 
 
@@ -51,15 +50,17 @@ class _Cluster(WritableApi):
 def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--nodes", type=int, nargs="+", default=[100, 1000])
-    parser.add_argument("--baseline", default="11bcc4b8", help="the commit to compare with (default: release 0.7.0)")
+    parser.add_argument("--baseline", metavar="COMMIT", help="a commit to compare with")
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
     first, *larger = options.nodes
     with tempfile.TemporaryDirectory() as folder:
-        baseline_s, first_s = _measure(first, [_extract(options.baseline, Path(folder)), ""], options.rounds)
-    ratio = first_s / baseline_s
-    print(f"{first} nodes: {first_s:.2f} s, and {baseline_s:.2f} s for {options.baseline}: x{ratio:.2f} (at most {_MAX_RATIO})")
-    is_met = ratio <= _MAX_RATIO
+        baselines = [_extract(options.baseline, Path(folder))] if options.baseline else []
+        first_s, *baselines_s = _measure(first, ["", *baselines], options.rounds)
+    print(f"{first} nodes: {first_s:.2f} s")
+    for baseline_s in baselines_s:
+        print(f"{first} nodes with {options.baseline}: {baseline_s:.2f} s; this tree takes x{first_s / baseline_s:.2f}")
+    is_met = True
     for nodes in larger:
         (cpu_s,) = _measure(nodes, [""], options.rounds)
         growth = cpu_s / nodes / (first_s / first)

@@ -4,7 +4,7 @@
 
 The webhook is the real process, and the API server is simulated. There are two relists: in the first no object has changed, and
 before the second every claim was replaced. The claims have 40 sizes, or with --distinct each has its own. To measure another
-version, put its `src` directories on PYTHONPATH. Ports 9443 and 9444 on loopback must be free.
+version, put its `src` directories on PYTHONPATH.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 /* The CUDA program of library_cost.py. It prints each sample as a name and a number.
  *
- *     program calls | slow-paths | steady SECONDS | bursts SECONDS
+ *     program calls LAUNCHES | slow-paths | steady SECONDS | bursts SECONDS
  */
 #include <dlfcn.h>
 #include <stdint.h>
@@ -76,14 +76,14 @@ static void time_call(const char *name, void (*call)(void), int count)
     }
 }
 
-static void time_calls(void)
+static void time_calls(int launches)
 {
     uint64_t free_bytes, total_bytes;
     CALL(get_info, &free_bytes, &total_bytes);
     printf("total_bytes %lu\n", total_bytes);
     launch(1, 1); /* a throttle may wait for the first utilization sample */
     CALL(synchronize, NULL);
-    time_call("launch", launch_empty, 50000);
+    time_call("launch", launch_empty, launches);
     time_call("plain", plain_pair, 300);
     time_call("async", async_pair, 300);
     time_call("info", read_info, 300);
@@ -138,7 +138,7 @@ int main(int count, char **arguments)
     double duration_ms = count > 2 ? atof(arguments[2]) * 1000 : 0;
     start();
     if (strcmp(arguments[1], "calls") == 0) {
-        time_calls();
+        time_calls(atoi(arguments[2]));
     } else if (strcmp(arguments[1], "slow-paths") == 0) {
         time_slow_paths();
     } else if (strcmp(arguments[1], "steady") == 0) {

@@ -21,14 +21,12 @@ from typing import Self
 from vgpu_benchmark.shipped import shipped_environment
 from vgpu_simulator.host.fake_host import FakeHost
 from vgpu_simulator.kubelet.kubelet import Kubelet
-from vgpu_simulator.kubelet.pod_resources import KubeletPod
 from vgpu_simulator.kubelet.values import Claim
 from vgpu_simulator.node.daemons import Daemon, StackPaths, make_stack
 from vgpu_simulator.node.folders import build_node
 from vgpu_simulator.node.manifests import Manifest, PodManifest, Share
 from vgpu_simulator.pods import ContainerSpec, Pod, PodSpec
-from vgpu_state import container_abi
-from vgpu_state.layout import SOCKET, Layout
+from vgpu_state.layout import Layout
 from vgpu_testkit.api.environment import cluster_environment
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.containerd.vgpu_node import until
@@ -155,26 +153,6 @@ class BenchmarkNode:
             await self.runtime.start(workload.container)
             workloads.append(workload)
         return workloads
-
-    async def run_lifecycle(self) -> Workload:
-        """Runs one pod from Prepare to Unprepare. kubelet confirms its grant, and it registers on its partition's socket."""
-        claim = self.new_claim()
-        await self.prepare(claim)
-        uses = {ContainerSpec().name: (claim.name,)}
-        self.kubelet.pod_resources.note(KubeletPod(namespace=claim.namespace, name=claim.name, containers=uses))
-        workload = await self.create(claim)
-        await self.runtime.start(workload.container)
-        self.enter(workload)
-        directory = os.open(workload.container.source_of(container_abi.REGISTRY_DIR), os.O_PATH)
-        try:
-            socket = PurePosixPath(f"/proc/self/fd/{directory}", SOCKET)  # its own path is too long for a unix socket
-            await calls.register(socket, pod_uid=workload.pod.spec.uid, container=workload.container.spec.name)
-        finally:
-            os.close(directory)
-        self.leave(workload)
-        await self.remove(workload.container)
-        await self.unprepare(claim)
-        return workload
 
     def claim_files(self, claim: Manifest) -> Sequence[os.stat_result]:
         """All files and directories of a claim on the disk. Its CDI devices are in a shared spec."""

@@ -1,4 +1,4 @@
-"""How many NVML calls gpu-setup makes, and when it ends its session. benchmarks/gpu_setup_calls.py has the durations."""
+"""How many NVML calls gpu-setup makes, and when it ends its session."""
 
 from __future__ import annotations
 

@@ -1,12 +1,10 @@
-"""A hostile pod with a share, and a neighbour that starts containers beside it. For tests and benchmarks."""
+"""A hostile pod with a share, and a neighbour that starts containers beside it."""
 
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -36,31 +34,19 @@ def import_image(containerd: Containerd, native: Path, archive: Path) -> None:
     archive.unlink()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Life:
-    """How long a neighbour's container took to start, and a process in it to register."""
-
-    start_ms: float
-    registration_ms: float
-
-
-async def live(node: VgpuNode, claim: Manifest) -> Life:
+async def live(node: VgpuNode, claim: Manifest) -> None:
     """A pod of the neighbour, from its start to its end.
 
     Raises:
         AssertionError: its container has other limits than its claim, or cannot register.
     """
     pod = await node.run_pod("neighbour")
-    began = time.perf_counter()
     container = await node.cri.run_container(pod, node.spec(claim))
-    started = time.perf_counter()
     registered = await node.register(container, pod_uid=pod.spec.uid)
-    ended = time.perf_counter()
     assert registered.exit_code == 0, registered.stderr
     (limits,) = (await node.slices(container)).values()
     assert (limits.memory_bytes, limits.cores_percent) == (8 << 30, 50)
     await node.cri.remove_pod(pod)
-    return Life(start_ms=(started - began) * 1000, registration_ms=(ended - started) * 1000)
 
 
 @asynccontextmanager
@@ -69,14 +55,6 @@ async def _flood(node: VgpuNode, claim: Manifest, *, name: str) -> AsyncIterator
     pod = await node.run_pod("hostile")
     command = ("/bin/flood", _SOCKET, f"/floods/{name.replace(' ', '-')}", str(_KEPT))
     await node.cri.run_container(pod, node.spec(claim, image=_IMAGE, command=command))
-    yield
-
-
-@asynccontextmanager
-async def calculation(node: VgpuNode, claim: Manifest) -> AsyncIterator[None]:
-    """No attack: a container that uses up a core, to compare with."""
-    pod = await node.run_pod("hostile")
-    await node.cri.run_container(pod, node.spec(claim, command=("/bin/sh", "-c", "while :; do :; done")))
     yield
 
 

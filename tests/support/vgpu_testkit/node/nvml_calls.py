@@ -1,4 +1,4 @@
-"""Counts and delays the NVML calls of a process. See native/nvml/calls.h."""
+"""Counts the NVML calls of a process. See native/nvml/calls.h."""
 
 from __future__ import annotations
 
@@ -15,9 +15,3 @@ class NvmlCalls:
     def names(self) -> list[str]:
         """The C names of the calls so far, in their order."""
         return self._log.read_text().split("\n")[:-1] if self._log.exists() else []
-
-    def delay(self, delay_ms: int) -> None:
-        """Makes each later call take this long."""
-        staged = self._log.with_suffix(".part")
-        staged.write_text(str(delay_ms))
-        staged.rename(f"{self._log}.delay")
