@@ -14,7 +14,7 @@ import vgpu_controller.config
 from vgpu_device.settings.parse import parse_settings
 from vgpu_dra.config import parse_config
 from vgpu_dra.pools.policy import parse_configuration
-from vgpu_testkit.dra.values import recorded_h100
+from vgpu_testkit.dra.values import h100
 from vgpu_testkit.examples import PAGES, ROOT, Kind, examples, parse_examples
 from vgpu_testkit.helm import CHART, MAJORS, helm, parse_objects, template
 
@@ -96,7 +96,7 @@ def test_the_autoscaling_example_configures_the_controller() -> None:
 
     (container,) = objects["Deployment/vgpu-controller"]["spec"]["template"]["spec"]["containers"]
     config = vgpu_controller.config.parse_config([], {entry["name"]: entry.get("value", "") for entry in container["env"]})
-    assert (config.has_placeholders, config.autoscaled_gpu_bytes) == (True, recorded_h100(0).allocatable_bytes)
+    assert (config.has_placeholders, config.autoscaled_gpu_bytes) == (True, h100(0).allocatable_bytes)
     assert "MutatingAdmissionPolicy/vgpu-manager-nodeclaims" in objects
 
 

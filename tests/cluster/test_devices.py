@@ -241,8 +241,9 @@ def test_a_share_keeps_running_and_its_gpu_stays_full_when_the_capacity_shrinks(
     def create(asked: Object) -> str:
         return namespace.create(pod(namespace.template(claim_spec(asked)), Box(script=SLEEP)))
 
-    old = namespace.run(pod(namespace.template(claim_spec(only(request("gpu", memory="81200Mi", cores="10"), "minor == 3")))))
     try:
+        publish(reserved_mib=0, memory_mib=81559, expected=["81559Mi", "81079Mi", "81559Mi"])
+        old = namespace.run(pod(namespace.template(claim_spec(only(request("gpu", memory="81200Mi", cores="10"), "minor == 3")))))
         publish(reserved_mib=559, memory_mib=None, expected=["81000Mi", None, "0"])
 
         small = only(request("gpu", memory="300Mi", cores="10"), "minor == 3")  # fits into the total
@@ -254,7 +255,7 @@ def test_a_share_keeps_running_and_its_gpu_stays_full_when_the_capacity_shrinks(
             assert not _is_allocated(namespace, name)
         assert namespace.slices_now(old)[3].memory_bytes == 81200 << 20
     finally:
-        publish(reserved_mib=0, memory_mib=81559, expected=["81559Mi"] * 3)
+        publish(reserved_mib=480, memory_mib=81559, expected=["81079Mi", "81079Mi", "81559Mi"])
 
 
 def test_partitioned_gpu_is_allocated_as_mig_devices(namespace: Namespace) -> None:

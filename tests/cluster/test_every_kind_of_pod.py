@@ -57,9 +57,9 @@ _ENFORCED: dict[str, dict[tuple[str, int], tuple[int, int]]] = {
 # By pod, what `why` says among other things. NODE stands for the node's name.
 _REASONS = {
     "ended": ("Succeeded",),
-    "too-large": ("200Gi", "81559Mi (NODE, GPU 0)"),
+    "too-large": ("200Gi", "81079Mi (NODE, GPU 0)"),
     "too-many": ("6 times 60Gi and 40 %", "at most 4"),
-    "no-room": (("69271Mi and 50 %", "NODE, GPU 0", "without default/share")),
+    "no-room": (("68791Mi and 50 %", "NODE, GPU 0", "without default/share")),
     "no-mig": ("MIG device", "all 2"),
     "no-classic": ("0 of 1", "NODE", "default/classic"),
     "no-template": ("ResourceClaimTemplate forgotten",),

@@ -40,12 +40,12 @@ def test_each_question_has_its_answer_in_one_command(namespace: Namespace, tmp_p
 
     gpus = json.loads(kubectl_vgpu(cluster, "top", "-o", "json"))["gpus"]
     (mine,) = [gpu for gpu in gpus if gpu["holders"]]
-    assert (len(gpus), mine["memory_bytes"] >> 20) == (8, 81559)
+    assert (len(gpus), mine["memory_bytes"] >> 20) == (8, 81079)
     assert [(holder["pods"], holder["memory_bytes"] >> 20, holder["cores_percent"]) for holder in mine["holders"]] == [
         ([user], 8192, 30)
     ]
     assert f"{mine['node']} {mine['number']} default/{user}" in kubectl_vgpu(cluster, "who", f"{mine['node']}/{mine['number']}")
-    assert "largest has 81559Mi" in kubectl_vgpu(cluster, "why", too_large)
+    assert "largest has 81079Mi" in kubectl_vgpu(cluster, "why", too_large)
     assert "at most 7" in kubectl_vgpu(cluster, "why", too_many)
     assert "requested 8.0 GiB 30 % request gpu of the claim allocated 8.0 GiB 30 %" in kubectl_vgpu(cluster, "describe", user)
     wait_for_doctor(cluster, "all vgpu-manager services are ready", is_good=True)
@@ -114,7 +114,7 @@ def test_what_is_used_agrees_with_the_mock(namespace: Namespace) -> None:
     top = kubectl_vgpu(cluster, "top").split()
     assert first["node"] in top
     assert top[top.index(first["node"]) :][:2] == [first["node"], str(number)]
-    assert " ".join(top).count("4.0 8.0 79.6 GiB") == 1
+    assert " ".join(top).count("4.0 8.0 79.2 GiB") == 1
     assert f"default/{user} █▒···· 3.0 3.0 8.0 GiB █▒···· 20 % 30 %" in kubectl_vgpu(cluster, "who", f"{first['node']}/{number}")
 
 

@@ -178,7 +178,7 @@ def test_rejections_change_nothing(namespace: Namespace, editor: User, tmp_path:
     claim, _ = json.loads(no_patch.type(f"{resize} 8Gi --dry-run -o json"))["items"]
 
     assert "no room on GPU 3" in editor.type(f"{resize} 82Gi", code=1)
-    assert "`--memory 81559Mi`" in admin.type(f"{resize} 82Gi", code=1)
+    assert "`--memory 81079Mi`" in admin.type(f"{resize} 82Gi", code=1)
     assert f"patch pod {name}" in no_patch.type(f"{resize} 8Gi", code=1)
     assert "vgpu-manager-extensions" in no_patch.type("kubectl create --validate=false -f -", stdin=json.dumps(claim), code=1)
     namespace.claim(claim_spec(request("gpu", memory="70Gi", cores="1", count=4)))

@@ -159,7 +159,7 @@ def _lose_cdi_specs(namespace: Namespace) -> None:
     for spec in vgpu.cluster.cdi_dir.iterdir():
         spec.unlink()
     # A change of the GPUs starts the check that otherwise runs once a minute.
-    vgpu.stack.node.update_nvml(lambda state: state["gpus"][7].update(reserved_mib=state["gpus"][7].get("reserved_mib", 0) + 1))
+    vgpu.stack.node.update_nvml(lambda state: state["gpus"][7].update(reserved_mib=state["gpus"][7]["reserved_mib"] + 1))
     claims = set(vgpu.claims())
     wait_until(lambda: set(cdi_specs.devices_by_claim(vgpu.cluster.cdi_dir)) == claims, "the specs are restored", timeout_s=120)
 

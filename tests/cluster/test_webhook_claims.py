@@ -90,7 +90,7 @@ def _check_faults(said: list[str], *expected: tuple[str, ...]) -> None:
         pytest.param(
             _request(memory="79Gi"),
             _request(memory="100Gi"),
-            ("100Gi", "81559Mi (large, GPU 0)"),
+            ("100Gi", "81079Mi (large, GPU 0)"),
             id="more memory than any GPU has",
         ),
         pytest.param(
@@ -138,13 +138,13 @@ def _check_faults(said: list[str], *expected: tuple[str, ...]) -> None:
         pytest.param(
             _request("vgpu-manager", f"{_OURS}.productName == '{L4}'", memory="20Gi"),
             _request("vgpu-manager", f"{_OURS}.productName == '{L4}'", memory="40Gi"),
-            ("40Gi", "23034Mi (small, GPU 0, of those that match its selectors)"),
+            ("40Gi", "22554Mi (small, GPU 0, of those that match its selectors)"),
             id="more memory than the chosen model has",
         ),
         pytest.param(
             _request("vgpu-manager", f"{_MEMORY}.compareTo(quantity('70Gi')) >= 0"),
             _request("vgpu-manager", f"{_MEMORY}.compareTo(quantity('90Gi')) >= 0"),
-            ("selector", "90Gi", "81559Mi"),
+            ("selector", "90Gi", "81079Mi"),
             id="a larger GPU than any",
         ),
         pytest.param(

@@ -73,7 +73,7 @@ def test_a_percentage_of_the_memory_is_one_of_the_gpu_that_the_pod_gets(namespac
     name = namespace.run(pod(asking(gpu=1, gpumem_percentage=50, gpucores=30)))
 
     (given,) = namespace.slices(name).values()
-    assert given == Slice(memory_bytes=40779 * _MIB, cores_percent=30)
+    assert given == Slice(memory_bytes=40539 * _MIB, cores_percent=30)
 
 
 def test_containers_have_their_own_shares_and_an_init_container_that_of_its_successor(namespace: Namespace) -> None:

@@ -46,7 +46,7 @@ def _warnings(cluster: Cluster, folder: Path, asked: Object) -> list[str]:
 def test_a_claim_that_waits_for_a_larger_gpu_gets_a_warning(cluster: Cluster, tmp_path: Path) -> None:
     (warning,) = _warnings(cluster, tmp_path, request("gpu", memory="100Gi", cores="30"))
 
-    assert re.match(r"Warning: request gpu .*100Gi.*81559Mi \(large, GPU 0\)", warning)
+    assert re.match(r"Warning: request gpu .*100Gi.*81079Mi \(large, GPU 0\)", warning)
 
 
 def test_a_claim_that_waits_for_its_device_class_gets_a_warning(cluster: Cluster, tmp_path: Path) -> None:

@@ -30,7 +30,7 @@ def _legacy_pod() -> Object:
     [
         (only(_SHARE, "minor == 3"), {_MEMORY: "8Gi"}),
         (request("gpu", memory="8Gi", cores="10", count=2), {_MEMORY: "16Gi"}),
-        (_exactly("vgpu-manager", capacity={"requests": {"cores": "10"}}), {_MEMORY: "81559Mi"}),
+        (_exactly("vgpu-manager", capacity={"requests": {"cores": "10"}}), {_MEMORY: "81079Mi"}),
     ],
     ids=["selector", "count", "no-memory"],
 )

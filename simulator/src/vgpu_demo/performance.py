@@ -21,7 +21,7 @@ from vgpu_simulator.node.daemons import Stack
 from vgpu_simulator.node.manifests import Manifest, Share
 
 _SCENE = Path(__file__).parent / "claims"
-_H100_BYTES = 81559 << 20
+_H100_BYTES = 81079 << 20  # without the driver's reserve
 _NEXT_STEPS = """
 Next: try it on a test cluster without GPUs, with docs/use/simulated-gpus.md,
 or check this machine's NVIDIA GPU, with docs/operate/hardware-check.md."""

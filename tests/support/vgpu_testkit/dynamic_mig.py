@@ -49,8 +49,7 @@ def dynamic_gpu(index: int, board: str = "h100x8") -> Gpu:
     gpu = h100(index)
     capability = tuple(model["compute_capability"])
     traits = replace(gpu.traits, compute_capability=capability, architecture=_ARCHITECTURES[model["architecture"]])
-    if "reserved_mib" in model:
-        gpu = replace(gpu, reserved_bytes=model["reserved_mib"] * MIB)
+    gpu = replace(gpu, reserved_bytes=model["reserved_mib"] * MIB)
     return replace(gpu, name=model["name"], memory_bytes=memory_bytes, traits=traits, is_mig=True, mig_placements=placements)
 
 

@@ -15,7 +15,7 @@ from vgpu_testkit.zygote.timers import OVERRUN_POLL
 
 LLM = Container(pid=4_000_000)
 PHOTOS = Container(pod_uid="11111111-2222-4333-8444-555555555555", pid=4_000_100)
-PUBLISHED_MIB = 81559
+PUBLISHED_MIB = 81079
 MAXIMUM = {"manager.nvidia.com/max-memory": "70Gi"}
 CLAIMS = {
     LLM: replace(half_a_gpu(), annotations=MAXIMUM),

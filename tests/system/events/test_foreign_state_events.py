@@ -105,8 +105,8 @@ async def test_lower_ratio_publishes_no_more_than_a_share_can_allocate(bench, se
     bench.dra.environment["VGPU_DEVICE_MEMORY_RATIO"] = "11"
     await bench.start()
 
-    await server.until(lambda: published_memory(server) == ["8971Mi"])
-    assert run_cuda(bench, native, "allocate 8971") == "ok\n"
+    await server.until(lambda: published_memory(server) == ["8918Mi"])
+    assert run_cuda(bench, native, "allocate 8918") == "ok\n"
 
 
 async def test_gpu_gets_shares_when_its_mig_mode_is_disabled(bench, server, native):
@@ -120,7 +120,7 @@ async def test_gpu_gets_shares_when_its_mig_mode_is_disabled(bench, server, nati
     bench.node.unite_gpu(GPU)
 
     await until_doctor_says(bench)
-    await server.until(lambda: published_memory(server) == ["81559Mi"])
+    await server.until(lambda: published_memory(server) == ["81079Mi"])
     server.claims.put(claim.document())
     await bench.prepare(claim)
     await bench.ensure(claim, Container())

@@ -22,6 +22,11 @@ def reserve(state: dict[str, Any]) -> None:
         gpu["reserved_mib"] = 559
 
 
+def hide_reserve(state: dict[str, Any]) -> None:
+    for gpu in state["gpus"]:
+        gpu["reserved_mib"] = 0
+
+
 async def limit_mib(bench: DraBench, claim: Manifest, attempt: int = 0) -> int:
     """Prepares the claim, creates its container, and returns the container's memory limit."""
     container = Container(name=claim.name, attempt=attempt)
@@ -56,6 +61,7 @@ async def test_shares_are_published_without_the_reserve_and_not_for_unified_memo
 async def test_claims_allocated_under_the_total_keep_their_limits_through_upgrade_and_reboot(bench: DraBench) -> None:
     running = [share("full", "vgpu-0", "81559Mi"), share("default", "vgpu-1", None), share("first", "vgpu-2", "41559Mi")]
     unprepared = [share("second", "vgpu-2", "40000Mi"), share("late", "vgpu-3", "81559Mi")]
+    bench.node.update_nvml(hide_reserve)
     await bench.start()
     assert [await limit_mib(bench, claim) for claim in running] == [81559, 81559, 41559]
 

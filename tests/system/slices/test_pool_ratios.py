@@ -14,7 +14,7 @@ from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import Container, DraBench
 
 LABEL = "manager.nvidia.com/dra-plugin.config"
-PLAIN, DOUBLE = ("81559Mi", 100, "100"), ("163118Mi", 200, "300")
+PLAIN, DOUBLE = ("81079Mi", 100, "100"), ("162158Mi", 200, "300")
 
 
 @pytest.fixture(autouse=True)
@@ -64,7 +64,7 @@ async def test_a_higher_memory_ratio_reaches_a_gpu_when_its_shares_are_gone(benc
 
     server.nodes.label(LABEL, "dev")
 
-    await until_published(server, ("81559Mi", 100, "300"), DOUBLE)
+    await until_published(server, ("81079Mi", 100, "300"), DOUBLE)
     with pytest.raises(KubeletRefusal, match="has a capacity of"):
         await bench.prepare(claim(server, "beside", "vgpu-0", "60000Mi"))
     assert await limits_mib(bench, claim(server, "elsewhere", "vgpu-1", "100000Mi")) == (100000, 50000)
@@ -81,12 +81,12 @@ async def test_a_lower_memory_ratio_leaves_the_limits_of_a_claim_also_after_a_re
 
     server.nodes.label(LABEL, None)
 
-    await until_published(server, ("81559Mi", 200, "100"), PLAIN)
+    await until_published(server, ("81079Mi", 200, "100"), PLAIN)
     assert await limits_mib(bench, running, 1) == (100000, 50000)
     bench.dra.stop()
     server.wipe()
     await bench.start()
-    await until_published(server, ("81559Mi", 200, "100"), PLAIN)
+    await until_published(server, ("81079Mi", 200, "100"), PLAIN)
     assert await limits_mib(bench, running, 2) == (100000, 50000)
 
 
@@ -121,5 +121,5 @@ async def test_without_configurations_the_flags_apply_even_if_the_watch_is_forbi
 
     await bench.start()
 
-    await until_published(server, ("81559Mi", 100, "150"))
+    await until_published(server, ("81079Mi", 100, "150"))
     assert (await bench.dra.debug("state"))["configuration_fault"] is None

@@ -22,7 +22,7 @@ async def test_gpus_are_published_once_and_again_by_no_restart(bench: DraBench, 
     budgets, *gpus = server.slices
     assert len(budgets["spec"]["sharedCounters"]) == 8
     assert [[d["name"] for d in gpu["spec"]["devices"]] for gpu in gpus] == [[f"vgpu-{i}", f"gpu-{i}"] for i in range(8)]
-    assert gpus[0]["spec"]["devices"][0]["capacity"]["memory"]["value"] == "81559Mi"
+    assert gpus[0]["spec"]["devices"][0]["capacity"]["memory"]["value"] == "81079Mi"
     assert gpus[0]["spec"]["devices"][0]["attributes"]["architecture"] == {"string": "Hopper"}
     assert server.writes == 9
     assert bench.dra.stop() == 0
@@ -38,7 +38,7 @@ async def test_an_operators_ratios_and_mig_devices_are_published(bench: DraBench
 
     first, last = server.slices[1], server.slices[8]
     cores, memory = (first["spec"]["devices"][0]["capacity"][name] for name in ("cores", "memory"))
-    assert (cores["value"], cores["requestPolicy"]["default"], memory["value"]) == ("200", "100", "122338Mi")
+    assert (cores["value"], cores["requestPolicy"]["default"], memory["value"]) == ("200", "100", "121618Mi")
     assert [(d["name"], d["attributes"]["profile"]["string"]) for d in last["spec"]["devices"]] == [
         ("gpu-7-mig-9-0-4", "3g.40gb"),
         ("gpu-7-mig-19-4-1", "1g.10gb"),

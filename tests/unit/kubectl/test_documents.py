@@ -44,7 +44,7 @@ def test_gpus_are_found_in_what_dra_plugin_publishes(form: str) -> None:
     assert found["node-a", 3] == PublishedGpu(
         uuid="gpu-5e5a3bb1-7d0c-4d58-9c1a-000000000003",
         model="NVIDIA H100 80GB HBM3",
-        memory_bytes=81559 << 20,
+        memory_bytes=81079 << 20,
         cores_percent=100,
         whole_bytes=81559 << 20,
     )

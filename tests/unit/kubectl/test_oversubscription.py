@@ -21,25 +21,26 @@ from vgpu_testkit.kubectl.terminal import USE, Terminal
 from vgpu_testkit.messages import Mentions
 
 GIB = 1 << 30
-NOTE = "* oversubscribed: a GPU with 79.6 GiB has 119.5 GiB allocatable"
+NOTE = "* oversubscribed: a GPU with 79.6 GiB has 118.8 GiB allocatable"
 
 
 def slices(node: str = "node-a", *, memory: int = 150, cores: int = 100, kind: DeviceKind | None = None) -> list[Object]:
     return published(node, h100(3), rules=PublishRules(ratios=Ratios(memory_percent=memory, cores_percent=cores), kind=kind))
 
 
-@pytest.mark.parametrize("kind", [None, DeviceKind.VGPU], ids=["both kinds", "shares only"])
-def test_top_marks_oversubscribed_memory(terminal: Terminal, kind: DeviceKind | None) -> None:
+@pytest.mark.parametrize(("kind", "gib"), [(None, "79.6"), (DeviceKind.VGPU, "79.2")], ids=["both kinds", "shares only"])
+def test_top_marks_oversubscribed_memory(terminal: Terminal, kind: DeviceKind | None, gib: str) -> None:
+    """Only the whole GPU's capacity includes the driver's reserve."""
     terminal.objects |= {"resourceslices": slices(kind=kind), "pods": []}
 
-    assert terminal.type("top").stdout == Mentions("8.0  *119.5 GiB", NOTE)
+    assert terminal.type("top").stdout == Mentions("8.0  *118.8 GiB", f"a GPU with {gib} GiB has 118.8 GiB allocatable")
 
 
 def test_top_marks_oversubscribed_compute(terminal: Terminal) -> None:
     terminal.objects |= {"resourceslices": slices(memory=100, cores=200), "pods": []}
 
     assert terminal.type("top").stdout == Mentions(
-        "8.0  79.6 GiB", "*30 %", "* oversubscribed: a GPU has 200 % compute allocatable"
+        "8.0  79.2 GiB", "*30 %", "* oversubscribed: a GPU has 200 % compute allocatable"
     )
 
 
@@ -59,8 +60,8 @@ def test_totals_of_models_and_nodes_are_marked(terminal: Terminal) -> None:
 
     lines = terminal.type("top").stdout.splitlines()
 
-    assert lines[1] == Mentions("H100 80GB HBM3", "65", "*0 %", "*119.5 GiB")
-    assert lines[4] == Mentions("node-0", "*119.5 GiB")
+    assert lines[1] == Mentions("H100 80GB HBM3", "65", "*0 %", "*118.8 GiB")
+    assert lines[4] == Mentions("node-0", "*118.8 GiB")
     assert NOTE in lines
 
 
@@ -106,7 +107,7 @@ def test_node_learns_the_allocatable_amounts_from_dra_plugin() -> None:
 
     assert tables.legend(gpus).splitlines()[1:] == [
         "* oversubscribed: a GPU has 200 % compute allocatable",
-        "* oversubscribed: a GPU with 80.0 GiB has 119.5 GiB allocatable",
+        "* oversubscribed: a GPU with 80.0 GiB has 118.8 GiB allocatable",
     ]
 
 

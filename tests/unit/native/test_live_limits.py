@@ -69,7 +69,7 @@ def test_a_process_over_its_limit_keeps_its_memory_and_gets_no_more(process, lim
 def test_a_zeroed_slot_is_no_limit(process, limits):
     write(limits, SLOT, bytes(128))
 
-    assert ask(process, "fill") == "81152"  # all of the GPU
+    assert ask(process, "fill") == "80640"  # all of the GPU
 
 
 def test_a_replaced_file_is_ignored(process, limits):

@@ -32,7 +32,7 @@ def _half(node: Node) -> None:
 
 
 def _overfull(node: Node) -> None:
-    node.update_nvml(lambda state: state["gpus"][0].update(used_mib=81560))
+    node.update_nvml(lambda state: state["gpus"][0].update(used_mib=81080))
 
 
 @pytest.mark.parametrize(
@@ -170,7 +170,7 @@ def test_many_threads_read_while_the_state_changes(start: Start, node: Node) -> 
         def read():
             while not stop.is_set():
                 m = n.nvmlDeviceGetMemoryInfo(h, n.nvmlMemory_v2)
-                totals.add((m.used >> 20, (m.total - m.free) >> 20))
+                totals.add((m.used >> 20, (m.total - m.reserved - m.free) >> 20))
         readers = [threading.Thread(target=read) for _ in range(4)]
         for reader in readers: reader.start()
         tell("reading")

@@ -80,7 +80,7 @@ def test_a_mig_device_has_its_own_memory_and_processes(start: Start, node: Node)
     """,
     )
 
-    assert [program.hear(), program.hear()] == [[81559, 0, 81559], [[4711, 7, 0]]]
+    assert [program.hear(), program.hear()] == [[81559, 0, 81079], [[4711, 7, 0]]]
     assert [program.hear(), program.hear()] == [[40448, 0, 40448], []]
     assert [program.hear(), program.hear()] == [[9984, 100, 9884], [[4711, 7, 0]]]
     assert program.hear() == [3, 3]

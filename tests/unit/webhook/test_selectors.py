@@ -26,8 +26,8 @@ _SHARE, _WHOLE = read_slice(slice_of("node-a", gpu(3))).devices
         (f"cel.bind(gpu, {_OURS}, gpu.minor > 2 && gpu.coreRatio == 100)", True),
         (f"{_OURS}.?profile.orValue('none') == 'none'", True),
         (f"{_MEMORY}.compareTo(quantity('10Gi')) >= 0", True),
-        (f"{_MEMORY}.isLessThan(quantity('79.5Gi'))", False),
-        (f"{_MEMORY} == quantity('81559Mi')", True),
+        (f"{_MEMORY}.isLessThan(quantity('79.1Gi'))", False),
+        (f"{_MEMORY} == quantity('81079Mi')", True),
         (f"{_OURS}.driverVersion.isGreaterThan(semver('550.100.0'))", False),
         (f"{_OURS}.driverVersion.compareTo(semver('550.90.7')) == 0", True),
         (f"{_OURS}.driverVersion.major() == 550", True),
@@ -37,9 +37,9 @@ _SHARE, _WHOLE = read_slice(slice_of("node-a", gpu(3))).devices
         (f"{_OURS}.minor.includes(3) && {_OURS}.driverVersion.includes(semver('550.90.7'))", True),
         (f"[1, 3].includes({_OURS}.minor) && !['a'].includes('b') && true.includes(true)", True),
         ("[dyn(true), dyn('1')].includes(1)", False),
-        (f"{_MEMORY}.asInteger() == 85520809984 && {_MEMORY}.isInteger()", True),
+        (f"{_MEMORY}.asInteger() == 85017493504 && {_MEMORY}.isInteger()", True),
         (f"{_MEMORY}.asInteger() < quantity('80G').asInteger()", False),
-        (f"{_MEMORY}.asApproximateFloat() > quantity('79.5Gi').asApproximateFloat()", True),
+        (f"{_MEMORY}.asApproximateFloat() > quantity('79.1Gi').asApproximateFloat()", True),
         (f"{_OURS}.driverVersion.compareTo(semver('550.90', true)) == 1", True),
         ("semver('v01.00', true) == semver('1.0.0') && semver('8', true) == semver('8.0.0', false)", True),
     ],
@@ -99,7 +99,7 @@ def test_what_is_known_counts_beside_what_is_not() -> None:
 
 
 def test_comparisons_are_exact() -> None:
-    equal = "quantity('81559Mi')"
+    equal = "quantity('81079Mi')"
 
     assert matches([f"{_MEMORY}.isLessThan({equal}) || {_MEMORY}.isGreaterThan({equal})"], _SHARE.known) is False
     assert matches([f"{_MEMORY}.compareTo(quantity('100Gi')) == -1"], _SHARE.known) is True
@@ -107,7 +107,7 @@ def test_comparisons_are_exact() -> None:
 
 
 def test_share_and_whole_gpu_are_distinguished_by_a_selector() -> None:
-    selector = f"device.allowMultipleAllocations && device.driver != '' && {_MEMORY} == quantity('81559Mi')"
+    selector = f"device.allowMultipleAllocations && device.driver != '' && {_MEMORY} == quantity('81079Mi')"
     on_numa_node = "device.attributes['resource.kubernetes.io'].numaNode == 0"
 
     assert [matches([selector, on_numa_node], device.known) for device in read_slice(slice_of("a", gpu(7))).devices] == [

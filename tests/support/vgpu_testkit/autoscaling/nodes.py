@@ -22,7 +22,7 @@ from vgpu_state.driver import STARTUP_TAINT
 from vgpu_testkit.autoscaling.topology import CSI_ZONE
 from vgpu_testkit.autoscaling.world import ZONE
 from vgpu_testkit.cluster.packing import DRA
-from vgpu_testkit.dra.values import recorded_h100
+from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.scheduling import l4, published
 
 BOOT_LABEL = "test/boot-seconds"
@@ -57,10 +57,10 @@ class InstanceType:
 INSTANCE_TYPES = {
     "m6.4xlarge": InstanceType(),
     "g6.4xlarge": InstanceType((l4(0),), price=2),
-    "p5.4xlarge": InstanceType((recorded_h100(0),), price=7),
-    "p5.sliced": InstanceType((recorded_h100(0),), price=7, replicas=3),
-    "p5.12xlarge": InstanceType((recorded_h100(0), recorded_h100(1)), price=14),
-    "p5.48xlarge": InstanceType(tuple(map(recorded_h100, range(8))), cpus=192, price=56),
+    "p5.4xlarge": InstanceType((h100(0),), price=7),
+    "p5.sliced": InstanceType((h100(0),), price=7, replicas=3),
+    "p5.12xlarge": InstanceType((h100(0), h100(1)), price=14),
+    "p5.48xlarge": InstanceType(tuple(map(h100, range(8))), cpus=192, price=56),
 }
 
 

@@ -16,7 +16,7 @@ from vgpu_kube.requests.hardware import Hardware, read_slice
 from vgpu_kube.scheduling.nodes import REQUIRED, obstacle
 from vgpu_kube.scheduling.volumes import Storage, keep_storage_object, keep_volume, keep_volume_claim
 from vgpu_state.units import GIB
-from vgpu_testkit.dra.values import recorded_h100
+from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.documents import CLASSES
 from vgpu_testkit.kubectl.scheduling import claim_for, l4, pod_for, published, request, share
 from vgpu_testkit.preemption.world import NIC_CLASS
@@ -34,8 +34,8 @@ INSTANCE_TYPES = {
     "g6.4xlarge": (l4(0),),
     "g6.8xlarge": (l4(0),),
     "g6.12xlarge": tuple(map(l4, range(4))),
-    "p5.4xlarge": (recorded_h100(0),),
-    "p5.48xlarge": tuple(map(recorded_h100, range(8))),
+    "p5.4xlarge": (h100(0),),
+    "p5.48xlarge": tuple(map(h100, range(8))),
 }
 """Their GPUs, the cheapest type first."""
 
@@ -122,7 +122,7 @@ class World:
         metadata = {"name": name, "labels": labels, "creationTimestamp": self.now.isoformat()}
         status = {"allocatable": {"cpu": "16", "memory": "64Gi"}}
         self.nodes[name] = {"metadata": metadata, "spec": {"taints": list(taints)}, "status": status}
-        cards = map(recorded_h100, range(gpus))
+        cards = map(h100, range(gpus))
         self.publish(name, *(replace(gpu, memory_bytes=gib * GIB + gpu.reserved_bytes) for gpu in cards), rules=rules)
 
     def publish(self, name, *gpus, rules=None, tainted=()):

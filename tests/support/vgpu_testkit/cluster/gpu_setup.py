@@ -20,7 +20,7 @@ from vgpu_testkit.cluster.vgpu.webhook import validates_claims
 from vgpu_testkit.node.mig_driver import MigDriver
 
 _DAEMON_SETS = f"/apis/apps/v1/namespaces/{NAMESPACE}/daemonsets"
-_MODEL = ("name", "memory_mib", "pci_device_id", "compute_capability", "architecture")
+_MODEL = ("name", "memory_mib", "reserved_mib", "pci_device_id", "compute_capability", "architecture")
 _WHOLE_GPUS = 4
 
 

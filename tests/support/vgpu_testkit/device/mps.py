@@ -36,7 +36,9 @@ def device(index: int, *, capability: tuple[int, int] | None = (9, 0), mig: MigD
     traits = GpuAttributes(
         brand="Nvidia", architecture=None, compute_capability=capability, pci_bus_id=None, pcie_root=None, numa_node=None
     )
-    gpu = Gpu(index=index, minor=index, uuid=H100[index], name="H100", memory_bytes=81559 << 20, traits=traits)
+    gpu = Gpu(
+        index=index, minor=index, uuid=H100[index], name="H100", memory_bytes=81559 << 20, reserved_bytes=480 << 20, traits=traits
+    )
     return Device(gpu=gpu, index=str(index), mig=mig)
 
 

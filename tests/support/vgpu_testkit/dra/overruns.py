@@ -58,7 +58,7 @@ class PodEvents(NoRecorder):
 
 
 class OverrunNode:
-    """A node with H100s of 81559 MiB. `mib_by_pid` are NVML's processes on each GPU; None makes NVML fail."""
+    """A node with H100s that publish 81079 MiB. `mib_by_pid` are NVML's processes on each GPU; None makes NVML fail."""
 
     def __init__(self, tree: DraTree) -> None:
         self.tree = tree

@@ -70,12 +70,14 @@ def gpu_uuid(index: int) -> GpuUuid:
 
 
 def h100(index: int, *, minor: int | None = None) -> Gpu:
+    """An H100 with the reserve of the recorded driver, so that it publishes 81079Mi for shares."""
     return Gpu(
         index=index,
         minor=index if minor is None else minor,
         uuid=gpu_uuid(index),
         name="NVIDIA H100 80GB HBM3",
         memory_bytes=81559 * MIB,
+        reserved_bytes=480 * MIB,
         traits=GpuAttributes(
             brand="Nvidia",
             architecture="Hopper",
@@ -85,11 +87,6 @@ def h100(index: int, *, minor: int | None = None) -> Gpu:
             numa_node=0 if index < 4 else 1,
         ),
     )
-
-
-def recorded_h100(index: int) -> Gpu:
-    """An H100 with the reserve of the recorded driver, so that it publishes 81079Mi."""
-    return replace(h100(index), reserved_bytes=480 * MIB)
 
 
 INVENTORY = Inventory(gpus=tuple(h100(i) for i in range(8)), driver_version="550.90.07", cuda_version=(12, 4))

@@ -15,7 +15,7 @@ from vgpu_testkit.faults.live_limits import MappedLimits, Sizes
 from vgpu_testkit.node import claims
 from vgpu_testkit.statemachine.model import Disk, Model, Place, Tracked
 
-GPU_GIB = 81559 / 1024
+GPU_GIB = 81079 / 1024
 _Share = tuple[int, float, int]  # GPU, GiB, cores
 
 

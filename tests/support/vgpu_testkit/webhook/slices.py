@@ -9,7 +9,8 @@ Object = dict[str, Any]
 DRIVER = "manager.nvidia.com"
 H100 = "NVIDIA H100 80GB HBM3"
 L4 = "NVIDIA L4"
-_MEMORY = {H100: "81559Mi", L4: "23034Mi"}
+_MEMORY_MIB = {H100: 81559, L4: 23034}
+_RESERVE_MIB = 480  # recorded for the H100, and assumed for the L4
 
 
 def gpu(number: int, model: str = H100) -> tuple[Object, Object]:
@@ -26,12 +27,12 @@ def gpu(number: int, model: str = H100) -> tuple[Object, Object]:
         "name": f"vgpu-{number}",
         "allowMultipleAllocations": True,
         "attributes": {"type": {"string": "vgpu"}, "coreRatio": {"int": 100}, "memoryRatio": {"int": 100}, **attributes},
-        "capacity": {"cores": {"value": "100"}, "memory": {"value": _MEMORY[model]}},
+        "capacity": {"cores": {"value": "100"}, "memory": {"value": f"{_MEMORY_MIB[model] - _RESERVE_MIB}Mi"}},
     }
     whole = {
         "name": f"gpu-{number}",
         "attributes": {"type": {"string": "gpu"}, **attributes},
-        "capacity": {"memory": {"value": _MEMORY[model]}},
+        "capacity": {"memory": {"value": f"{_MEMORY_MIB[model]}Mi"}},
     }
     return share, whole
 

@@ -15,7 +15,7 @@ UUID = H100[0].encode()
 
 def test_clients_get_equal_parts_rounded_down() -> None:
     assert plan_daemons([shared(device(1), device(0), replicas=3)]) == {
-        "nvidia.com/gpu": DaemonPlan(gpus=(H100[1], H100[0]), memory_mib=(27186, 27186), thread_percent=33)
+        "nvidia.com/gpu": DaemonPlan(gpus=(H100[1], H100[0]), memory_mib=(27026, 27026), thread_percent=33)
     }
 
 

@@ -197,7 +197,7 @@ def test_prepared_claim_with_other_shares_is_rejected(changed: AllocatedResult) 
 def test_capacity_that_is_omitted_is_the_whole_device() -> None:
     (result,) = plan(replace(FIRST, cores_percent=None, memory_bytes=None)).vgpus
 
-    assert result.consumed == Consumed(cores_percent=100, memory_bytes=85520809984)
+    assert result.consumed == Consumed(cores_percent=100, memory_bytes=85017493504)
 
 
 def test_claim_that_an_earlier_version_prepared_with_less_than_the_least_share_stays_prepared() -> None:
@@ -308,7 +308,7 @@ def test_oversubscribed_share_may_have_more_memory_than_the_gpu_and_no_more_comp
     with pytest.raises(MalformedInput, match="a share of vgpu-5 has at most 100 percent"):
         plan(replace(FIRST, cores_percent=101), ratios=ratios)
 
-    assert result.consumed == Consumed(cores_percent=100, memory_bytes=128280690688)  # 122338 whole MiB of 122338.5
+    assert result.consumed == Consumed(cores_percent=100, memory_bytes=127525715968)  # 121618 whole MiB of 121618.5
 
 
 def test_share_of_a_partly_published_gpu_is_limited_by_the_ratio() -> None:
@@ -318,7 +318,7 @@ def test_share_of_a_partly_published_gpu_is_limited_by_the_ratio() -> None:
     with pytest.raises(MalformedInput, match=r"cores is 81; a share of vgpu-5 has at most 80 percent"):
         plan(replace(FIRST, cores_percent=81), ratios=ratios)
 
-    assert result.consumed == Consumed(cores_percent=80, memory_bytes=42759880704)
+    assert result.consumed == Consumed(cores_percent=80, memory_bytes=42508222464)
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""What others have left on a GPU of 81559 MiB, and who is told."""
+"""What others have left on a GPU that publishes 81079 MiB, and who is told."""
 
 import asyncio
 from types import SimpleNamespace
@@ -40,12 +40,12 @@ async def test_memory_that_a_share_lacks_is_reported_on_the_fifth_poll_until_it_
 @pytest.mark.parametrize(
     ("share", "ratio", "mib", "expected"),
     [
-        ("79Gi", 100, 663, {}),
-        ("79Gi", 100, 664, {"true": 664}),
+        ("79Gi", 100, 183, {}),
+        ("79Gi", 100, 184, {"true": 184}),
         ("16Gi", 100, 1024, {}),
         ("16Gi", 100, 1025, {"false": 1025}),
-        ("16Gi", 100, 81559 - 16384, {"false": 65175}),
-        ("16Gi", 100, 81559 - 16383, {"true": 65176}),
+        ("16Gi", 100, 81079 - 16384, {"false": 64695}),
+        ("16Gi", 100, 81079 - 16383, {"true": 64696}),
         ("16Gi", 50, 41000, {}),
         ("16Gi", 50, 43000, {"false": 43000}),
         ("128Gi", 200, 17000, {"true": 17000}),

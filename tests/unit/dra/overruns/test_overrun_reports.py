@@ -67,7 +67,7 @@ async def test_overrun_is_named_within_ten_seconds_and_its_neighbors_get_no_name
     assert scene.metrics.registry.get_sample_value("vgpu_dra_memory_overrun_bytes", labels) == 16684 * MIB
 
 
-@pytest.mark.parametrize(("excess_mib", "expected"), [(7831, NAMED[:1]), (7832, NAMED)])
+@pytest.mark.parametrize(("excess_mib", "expected"), [(7351, NAMED[:1]), (7352, NAMED)])
 async def test_neighbor_is_warned_only_if_the_overrun_exceeds_the_unallocated_memory(scene, greedy, victim, excess_mib, expected):
     scene.use(greedy, 8192 + excess_mib)
 

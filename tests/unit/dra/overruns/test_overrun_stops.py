@@ -34,7 +34,7 @@ def scene(node):
 
 @pytest.fixture
 def greedy(scene):
-    """A share of 8Gi beside one of 64Gi. The GPU has 7831 MiB that belong to neither."""
+    """A share of 8Gi beside one of 64Gi. The GPU has 7351 MiB that belong to neither."""
     greedy = scene.start("greedy", "8Gi")
     scene.start("victim", "64Gi")
     return greedy
@@ -134,7 +134,7 @@ async def test_each_gpu_counts_its_own_polls(scene):
 
 async def test_overruns_that_fit_only_one_at_a_time_stop_the_largest(scene):
     smaller, larger = scene.start("smaller", "4Gi"), scene.start("larger", "4Gi")
-    scene.start("victim", "64Gi")  # 7831 MiB are unallocated
+    scene.start("victim", "64Gi")  # 7351 MiB are unallocated
     scene.use(smaller, 4096 + 3000)
     scene.use(larger, 4096 + 5000)
 
@@ -207,7 +207,7 @@ async def test_eager_container_is_stopped_only_once_it_is_recorded(scene):
 
 async def test_contexts_of_a_full_share_are_reported_on_a_full_gpu_but_stop_nothing(scene):
     greedy = scene.start("greedy", "8Gi")
-    scene.start("victim", f"{81559 - 8192}Mi")
+    scene.start("victim", f"{81079 - 8192}Mi")
     scene.use(greedy, 8192, 300, 300, 300)
     await scene.poll(MANY)
     assert (scene.gauge(), scene.stopped) == ({"greedy": 900}, [])
@@ -218,9 +218,9 @@ async def test_contexts_of_a_full_share_are_reported_on_a_full_gpu_but_stop_noth
 
 
 async def test_overrun_that_fits_into_unallocated_memory_is_only_named(scene, greedy):
-    scene.use(greedy, 8192 + 7831)
+    scene.use(greedy, 8192 + 7351)
     await scene.poll(MANY)
-    assert (scene.gauge(), scene.stopped) == ({"greedy": 7831}, [])
+    assert (scene.gauge(), scene.stopped) == ({"greedy": 7351}, [])
 
     scene.start("newcomer", "1Gi")
 

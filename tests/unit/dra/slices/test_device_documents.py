@@ -52,8 +52,8 @@ def test_shares_of_a_gpu_are_one_device_with_the_names_of_upstream() -> None:
                 "requestPolicy": {"default": "100", "validRange": {"min": "1", "max": "100", "step": "1"}},
             },
             "memory": {
-                "value": "81559Mi",
-                "requestPolicy": {"default": "81559Mi", "validRange": {"min": "256Mi", "max": "81559Mi", "step": "1Mi"}},
+                "value": "81079Mi",
+                "requestPolicy": {"default": "81079Mi", "validRange": {"min": "256Mi", "max": "81079Mi", "step": "1Mi"}},
             },
             "spread": SPREAD,
         },
@@ -113,8 +113,8 @@ def test_oversubscribed_gpu_publishes_more_capacity_but_no_share_exceeds_the_who
     assert device["capacity"] == {
         "cores": {"value": "250", "requestPolicy": {"default": "100", "validRange": {"min": "1", "max": "100", "step": "1"}}},
         "memory": {
-            "value": "122338Mi",
-            "requestPolicy": {"default": "122338Mi", "validRange": {"min": "256Mi", "max": "122338Mi", "step": "1Mi"}},
+            "value": "121618Mi",
+            "requestPolicy": {"default": "121618Mi", "validRange": {"min": "256Mi", "max": "121618Mi", "step": "1Mi"}},
         },
         "spread": SPREAD,
     }
@@ -125,7 +125,7 @@ def test_share_of_a_partly_reserved_gpu_is_limited_to_the_published_capacity() -
 
     assert device["capacity"]["cores"]["requestPolicy"]["default"] == "50"
     assert device["capacity"]["cores"]["requestPolicy"]["validRange"]["max"] == "50"
-    assert device["capacity"]["memory"]["value"] == "8155Mi"
+    assert device["capacity"]["memory"]["value"] == "8107Mi"
 
 
 def test_gpu_that_publishes_one_percent_has_a_single_share_size() -> None:
@@ -137,7 +137,7 @@ def test_gpu_that_publishes_one_percent_has_a_single_share_size() -> None:
     }
 
 
-@given(memory_bytes=st.integers(1 << 30, 1 << 42), cores=st.integers(1, 1000), memory=st.integers(25, 1000))
+@given(memory_bytes=st.integers(2 << 30, 1 << 42), cores=st.integers(1, 1000), memory=st.integers(25, 1000))
 def test_every_number_lies_on_the_apis_grid(memory_bytes: int, cores: int, memory: int) -> None:
     gpu = replace(h100(0), memory_bytes=memory_bytes)
     ratios = Ratios(cores_percent=cores, memory_percent=memory)

@@ -142,12 +142,12 @@ def test_a_gpu_that_is_withheld_because_of_its_use_is_told() -> None:
 def test_shares_have_the_ratios_and_the_whole_gpu_has_not() -> None:
     vgpu, gpu = offer(h100(0), rules=PublishRules(ratios=Ratios(cores_percent=200, memory_percent=200))).gpus[0]
 
-    assert (vgpu["capacity"]["memory"]["value"], gpu["capacity"]["memory"]["value"]) == ("163118Mi", "81559Mi")
+    assert (vgpu["capacity"]["memory"]["value"], gpu["capacity"]["memory"]["value"]) == ("162158Mi", "81559Mi")
 
 
 def test_shares_that_prepare_or_the_api_would_reject_are_withheld_with_a_reason() -> None:
     found = offer(
-        h100(15), h100(16), replace(h100(3), memory_bytes=256 * MIB), rules=PublishRules(ratios=Ratios(memory_percent=99))
+        h100(15), h100(16), replace(h100(3), memory_bytes=(256 + 480) * MIB), rules=PublishRules(ratios=Ratios(memory_percent=99))
     )
 
     assert names(found) == [["vgpu-15", "gpu-15"], ["gpu-16"], ["gpu-3"]]

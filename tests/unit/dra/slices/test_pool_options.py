@@ -116,7 +116,7 @@ def test_scheduler_that_confuses_devices_gets_each_share_alone_and_the_others_to
 
 @pytest.mark.parametrize(
     ("memory_bytes", "expected", "withheld"),
-    [(256 * MIB, ["vgpu-0", "gpu-0"], ()), (0, ["gpu-0"], (Mentions("no memory size", "gpu-manager"),))],
+    [((256 + 480) * MIB, ["vgpu-0", "gpu-0"], ()), (0, ["gpu-0"], (Mentions("no memory size", "gpu-manager"),))],
 )
 def test_gpu_has_shares_from_the_size_of_the_smallest_share(memory_bytes: int, expected, withheld) -> None:
     published = publish(replace(GPU, memory_bytes=memory_bytes))

@@ -45,8 +45,8 @@ async def test_eight_gpus_are_nine_slices_of_the_node_that_the_api_server_takes(
 
 async def test_nothing_is_written_when_nothing_changed(server: ApiServer) -> None:
     pace = replace(PACE, poll_s=0.05)
-    # A total that the API server writes its own way: 81920Mi is 80Gi.
-    inventory = replace(INVENTORY, gpus=(replace(INVENTORY.gpus[0], memory_bytes=80 << 30),))
+    # A capacity that the API server writes its own way: 81920Mi is 80Gi.
+    inventory = replace(INVENTORY, gpus=(replace(INVENTORY.gpus[0], memory_bytes=(81920 + 480) << 20),))
     async with publishing(server, pace=pace, inventory=inventory):
         await server.until(lambda: server.count("list") >= 20)
     assert server.slices[1]["spec"]["devices"][0]["capacity"]["memory"]["value"] == "80Gi"

@@ -280,7 +280,7 @@ async def test_unhealthy_share_device_is_exhausted_under_karpenter_until_it_reco
         await server.until(lambda: server.writes == 4)
         assert _spread_policies(server) == [OPEN, {"default": "16"}]
         share = server.slices[2]["spec"]["devices"][0]
-        assert ([taint["value"] for taint in share["taints"]], share["capacity"]["memory"]["value"]) == (["79"], "81559Mi")
+        assert ([taint["value"] for taint in share["taints"]], share["capacity"]["memory"]["value"]) == (["79"], "81079Mi")
 
         bench.falls_ill(1)
         await server.until(lambda: server.writes == 5)

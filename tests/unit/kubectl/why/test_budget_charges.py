@@ -27,14 +27,15 @@ IS_L4 = f"{ATTRIBUTES}.productName == 'NVIDIA L4'"
 
 def charged(document: Object) -> BudgetUse:
     classes = read_classes([*CLASSES, device_class("gpu.nvidia.com", "gpu")])
-    return sum_charges([GpuBudget(namespace="default")], [document], read_cluster(SLICES, ()).gpus, classes, SLICES)[0]
+    gpus = read_cluster(SLICES, [document]).gpus
+    return sum_charges([GpuBudget(namespace="default")], [document], gpus, classes, SLICES)[0]
 
 
 @pytest.mark.parametrize(
     ("document", "mib", "cores"),
     [
         (claim_for(request("gpu-manager")), 81559, 100),
-        (claim_for(request("vgpu-manager", IS_L4)), 23034, 100),
+        (claim_for(request("vgpu-manager", IS_L4)), 22554, 100),
         (claim_for(request("gpu.nvidia.com", IS_L4)), 23034, 100),
         (claim_for(request("gpu-manager", IS_L4, allocationMode="All")), 46068, 200),
         (claim_for(request("gpu-manager", f"{ATTRIBUTES}.uuid == '{gpu_uuid(5).lower()}'")), 23034, 100),

@@ -20,6 +20,8 @@ from vgpu_webhook.cluster.view import ClusterView
 MIB = 1 << 20
 WHOLE_H100 = Amount(memory_bytes=81559 * MIB, cores_percent=100)
 WHOLE_L4 = Amount(memory_bytes=23034 * MIB, cores_percent=100)
+FULL_H100 = Amount(memory_bytes=81079 * MIB, cores_percent=100)
+FULL_L4 = Amount(memory_bytes=22554 * MIB, cores_percent=100)
 _OURS = 'device.attributes["manager.nvidia.com"]'
 _ALL_SAID = {"memory": Decimal(1 << 30), "cores": Decimal(30)}
 
@@ -46,18 +48,18 @@ async def test_the_largest_gpu_counts_that_the_selectors_match() -> None:
     known = _known(*_NODES)
 
     assert known.largest(RequestedDevices(request="gpu", device_class="own", kind=Kind.WHOLE)) == (WHOLE_H100, 2)
-    assert known.largest(_asked(f'{_OURS}.productName == "{L4}"')) == (WHOLE_L4, 2)
-    assert known.largest(_asked(f'{_OURS}.productName == "{H100}"')) == (WHOLE_H100, 1)
+    assert known.largest(_asked(f'{_OURS}.productName == "{L4}"')) == (FULL_L4, 2)
+    assert known.largest(_asked(f'{_OURS}.productName == "{H100}"')) == (FULL_H100, 1)
 
 
 async def test_a_gpu_that_is_still_to_come_counts_as_the_largest() -> None:
-    assert _known(*_NODES).largest(_asked(f'{_OURS}.productName == "NVIDIA B200"')) == (WHOLE_H100, 2)
+    assert _known(*_NODES).largest(_asked(f'{_OURS}.productName == "NVIDIA B200"')) == (FULL_H100, 2)
 
 
 async def test_a_selector_for_one_gpu_may_match_the_largest() -> None:
     selector = f'{_OURS}.productName == "{L4}" || has({_OURS}.uuid)'
 
-    assert _known(*_NODES).largest(_asked(selector)) == (WHOLE_H100, 2)
+    assert _known(*_NODES).largest(_asked(selector)) == (FULL_H100, 2)
 
 
 async def test_a_mig_device_that_is_still_to_come_has_no_more_than_a_gpu() -> None:

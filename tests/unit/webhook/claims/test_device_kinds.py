@@ -92,8 +92,8 @@ def oversubscribed() -> Object:
     [
         ([WHOLE_H100], Kind.SHARE, (), 81559),
         ([oversubscribed()], Kind.WHOLE, (), 23034),
-        ([SHARED_L4], Kind.MIG, (), 23034),
-        ([SHARED_L4, WHOLE_H100], Kind.SHARE, (), 23034),
+        ([SHARED_L4], Kind.MIG, (), 22554),
+        ([SHARED_L4, WHOLE_H100], Kind.SHARE, (), 22554),
         ([SHARED_L4, WHOLE_H100], Kind.SHARE, (model(H100),), 81559),
     ],
 )

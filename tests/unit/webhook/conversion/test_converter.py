@@ -53,7 +53,7 @@ async def test_percentage_refers_to_the_gpus_that_can_be_shared(bench: Bench, mu
 
     await mutator.judge(creation("pods", legacy_pod("50", "nvidia.com/gpumem-percentage")))
 
-    assert stored_memory(bench) == "11517Mi"
+    assert stored_memory(bench) == "11277Mi"
 
 
 async def test_equal_pods_share_a_template_before_and_after_it_is_cached(bench: Bench, mutator: LegacyConverter) -> None:

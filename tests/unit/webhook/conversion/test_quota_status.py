@@ -39,7 +39,7 @@ async def test_status_uses_the_gpu_size_of_the_node_and_keeps_gpus_that_kubernet
 
     bench.server.failures.clear()
 
-    assert await shown(bench) == {"limits.nvidia.com/gpumem": "11517", "requests.nvidia.com/gpu": "4"}
+    assert await shown(bench) == {"limits.nvidia.com/gpumem": "11277", "requests.nvidia.com/gpu": "4"}
 
 
 async def test_astronomical_amounts_do_not_stop_the_status_updates(bench: Bench, replica: Replica) -> None:
@@ -54,11 +54,11 @@ async def test_replica_does_not_overwrite_the_estimate_of_one_that_knows_other_g
     key = "limits.nvidia.com/gpumem"
     set_quota(bench, {key: "99999"})
     await bench.put("pods", await replica.converted("a", pod(box(gpucores=30))))
-    assert await shown(bench) == {key: "81559"}
+    assert await shown(bench) == {key: "81079"}
 
-    set_quota(bench, {key: "99999"}, {key: "23034"})  # from a replica that started after the large node was removed
+    set_quota(bench, {key: "99999"}, {key: "22554"})  # from a replica that started after the large node was removed
 
-    assert await shown(bench) == {key: "23034"}
+    assert await shown(bench) == {key: "22554"}
 
 
 async def test_replicas_that_calculate_different_usage_settle_on_the_higher(bench: Bench, replica: Replica) -> None:

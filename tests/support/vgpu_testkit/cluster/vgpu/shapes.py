@@ -34,8 +34,8 @@ LIMITS: dict[tuple[str, str], list[Slice]] = {
     ("init, then app", "main"): [_OF_A],
     ("sidecar and app", "watch"): [_OF_A],
     ("sidecar and app", "main"): [_OF_B],
-    # All that an H100 has, and all of its time.
-    ("extended resource", "main"): [Slice(memory_bytes=81559 * 2**20, cores_percent=None)],
+    # All that an H100 publishes, and all of its time.
+    ("extended resource", "main"): [Slice(memory_bytes=81079 * 2**20, cores_percent=None)],
 }
 """By shape and container: what it may use of each of its GPUs, the least first."""
 
