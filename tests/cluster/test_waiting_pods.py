@@ -110,7 +110,7 @@ def test_cores_ratio_lets_small_shares_fill_the_memory_of_an_l40s(site: Site) ->
     def count_unschedulable(pods: Object) -> int:
         return sum("Unschedulable" in str(pod["status"].get("conditions")) for pod in pods["items"])
 
-    l40s = replace(h100(0), name="NVIDIA L40S", memory_bytes=(46068 - 609) << 20)
+    l40s = replace(h100(0), name="NVIDIA L40S", memory_bytes=46068 << 20, reserved_bytes=609 << 20)
     publish(100)
     create_job(site, {_MEMORY: "2000Mi"}, pods=23)
     site.api.wait_for(site.pods, lambda pods: count_unschedulable(pods) == 13, timeout_s=TIMEOUT_S)
