@@ -65,6 +65,13 @@ _GROUPS = {
     "manual_examples write_policies why_oracle mig_layouts packing placeholders waiting_pods max_memory",
     "processes": "assignment_modes rolling vgpu_kills pool_modes restore startup_taint small_shares",
 }
+# Each of these is a group by itself. It takes minutes, so the other processes would be idle if it started last. Modules with a
+# single test stand apart, because one process would take them together.
+_LONG_MODULES = (
+    "used_machine_advice crio talos node_hints recommended_examples playground all_components preflight preemption_chart "
+    "headroom advice_replay borrowing preemption_control preemption_rules upgrade_preflight preemption_rig"
+)
+_GROUPS |= {module: module for module in _LONG_MODULES.split()}
 _GROUP_OF = {f"test_{module}": group for group, modules in _GROUPS.items() for module in modules.split()}
 
 # No test depends on the length of these periods. The playground and the benchmarks keep the longer ones.
