@@ -13,7 +13,7 @@ SYFT := build/syft
 REQUIRE := @sh tests/check_requirements.sh
 
 .DEFAULT_GOAL := help
-.PHONY: help check has-compiler has-docker has-git has-helm one-node validator-image venv bytecode native demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-runner test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu budget-latency resize-time test-benchmarks packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release pin-library check-library image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
+.PHONY: help check has-compiler has-docker has-git has-helm one-node validator-image venv bytecode native demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-runner test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table pod-start budget-latency test-benchmarks packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release pin-library check-library image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
 
 ##@ Try it
 
@@ -292,17 +292,8 @@ benchmark: $(READY) native $(PLOT)/.ready  ## latency and memory of a node with 
 test-benchmarks: $(READY) native image-archives $(PLOT)/.ready  ## each benchmark with its smallest arguments (root, after `make containerd nvidia cluster helm`)
 	$(BIN)/python -m pytest -n 3 --dist worksteal -m benchmarks tests/benchmarks
 
-pod-start: $(READY) native nvidia image-archives  ## how long a pod with a share takes to start, beside an earlier commit (root; TABLE="--claims 50")
-	PYTHONPATH=tests/support $(BIN)/python benchmarks/pod_start.py $(TABLE)
-
-pod-cpu: $(READY) native nvidia  ## the CPU time of a pod's lifecycle, beside an earlier commit (root; TABLE="--driver mock")
-	PYTHONPATH=tests/support $(BIN)/python benchmarks/pod_cpu.py $(TABLE)
-
-resize-time: $(READY) native nvidia image-archives  ## how long `kubectl vgpu resize` takes, beside the start of a pod (root)
-	PYTHONPATH=tests/support $(BIN)/python benchmarks/resize.py $(TABLE)
-
-budget-cpu: $(READY)  ## the CPU time of a budget decision behind 5000 gated pods, beside none (root; TABLE="--pods 1000")
-	PYTHONPATH=tests/support $(BIN)/python benchmarks/budget_queue.py $(TABLE)
+pod-start: $(READY) native nvidia image-archives  ## how long a pod with a share takes to start, beside many other claims (root; TABLE="--pods 5")
+	PYTHONPATH=tests/support:benchmarks $(BIN)/python benchmarks/pod_start.py $(TABLE)
 
 budget-latency: $(READY)  ## the time to schedule a Job with a budget behind a slow API server, beside none (after `make cluster`; TABLE="--rounds 1")
 	PYTHONPATH=tests/support:benchmarks $(BIN)/python benchmarks/budget_latency.py $(TABLE)
@@ -313,9 +304,6 @@ placement: $(READY) $(PLOT)/.ready  ## where the real scheduler puts GPU pods, w
 
 kill-table: $(READY)  ## kill -9 of each process, ten rounds of 30 pods each, as a table (root; KILLED=kubelet for one)
 	VGPU_KILL_ROUNDS=10 VGPU_KILL_PODS=30 $(BIN)/python -m pytest -m cluster tests/cluster/test_vgpu_kills.py -k "$(KILLED)"
-
-update-table: $(READY) native image-archives  ## how long pods take to start during updates and kills, as a table (root; TABLE="--containerd 2 --pods 20")
-	PYTHONPATH=tests/support $(BIN)/python benchmarks/update_table.py $(TABLE)
 
 ##@ Release
 
