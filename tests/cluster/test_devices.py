@@ -229,7 +229,7 @@ def test_a_share_keeps_running_and_its_gpu_stays_full_when_the_capacity_shrinks(
     def publish(*, reserved_mib: int, memory_mib: int | None, expected: list[str | None]) -> None:
         def change(state: dict[str, Any]) -> None:
             state["gpus"][3]["reserved_mib"] = reserved_mib
-            state["gpus"][4]["memory_mib"] = memory_mib
+            state["gpus"][4].update(memory_mib=memory_mib, reserved_mib=480 if memory_mib else 0)
 
         def is_published() -> bool:
             memory = {device["name"]: device["capacity"]["memory"]["value"] for device in vgpu.devices()}

@@ -96,7 +96,7 @@ async def test_desktop_is_reported_exactly_while_a_share_cannot_reach_its_limit(
 
 
 async def test_lower_ratio_publishes_no_more_than_a_share_can_allocate(bench, server, native):
-    change_gpu(bench, used_mib=72000, processes=[{"pid": 1, "used_mib": 72000}])
+    change_gpu(bench, used_mib=71500, processes=[{"pid": 1, "used_mib": 71500}])
     await start(bench)
     (finding,) = await until_doctor_says(bench, Mentions("note:", "further shares"))
     assert finding.advice == Mentions("--device-memory-ratio", "recreate the pods that no longer fit, which stops them")

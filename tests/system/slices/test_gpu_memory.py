@@ -80,7 +80,7 @@ async def test_claims_allocated_under_the_total_keep_their_limits_through_upgrad
 
 
 async def test_a_gpu_with_unified_memory_is_prepared_whole_and_not_as_a_share(bench: DraBench) -> None:
-    bench.node.update_nvml(lambda state: state["gpus"][5].update(memory_mib=None))
+    bench.node.update_nvml(lambda state: state["gpus"][5].update(memory_mib=None, reserved_mib=0))
     part, entire = half_a_gpu(), Manifest(name="entire", shares=(whole("gpu", "gpu-5"),))
     part.write(bench.claims)
     entire.write(bench.claims)
