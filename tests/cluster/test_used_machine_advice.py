@@ -43,20 +43,20 @@ def test_share_at_its_limit_grows_once_its_neighbor_has_shrunk(node: OneNode) ->
     why = partial(node.shell, f"kubectl vgpu why deployment/{PHOTOS.name}")
     recommend = partial(node.shell, "kubectl vgpu recommend --min-observation 1s")
     bystanders = {name: node.pods()[name]["metadata"]["uid"] for name in (MEDIA.name, "database")}
-    with node.holding({LLM.name: 1536, PHOTOS.name: 2048, MEDIA.name: 512}):
+    with node.holding({LLM.name: 768, PHOTOS.name: 2048, MEDIA.name: 512}):
         wait_until(
             lambda: "reached its GPU memory limit" in why() and "too large" in recommend(), "the peaks are known", timeout_s=120
         )
     wait_until(lambda: node.shell(_CAPACITIES).split() == [str(7786 << 20)] * 3, "tenants know the capacity", timeout_s=120)
 
     on_a_full_card = why()
-    assert on_a_full_card == Mentions("has 106Mi free", f"default/{LLM.name}", f"default/{MEDIA.name}")
+    assert on_a_full_card == Mentions("has 0Mi free", f"default/{LLM.name}", f"default/{MEDIA.name}", "outside all shares use 600Mi")
     assert (_commands(on_a_full_card), _commands(recommend())) == ([], [])
-    assert _edit_by_hand(node, recommend(), LLM) == "3Gi"
+    assert _edit_by_hand(node, recommend(), LLM) == "2Gi"
     (resize,) = _commands(why())
     assert _edit_by_hand(node, node.shell(f"{resize} 2>&1"), PHOTOS) == "3Gi"
 
     node.wait_ready(LLM.name, PHOTOS.name, *bystanders)
     assert {name: node.pods()[name]["metadata"]["uid"] for name in bystanders} == bystanders
-    with node.holding({LLM.name: 1536, PHOTOS.name: 3072, MEDIA.name: 512}) as held_mib:
-        assert list(held_mib.values()) == [1536, 3072, 512]
+    with node.holding({LLM.name: 768, PHOTOS.name: 3072, MEDIA.name: 512}) as held_mib:
+        assert list(held_mib.values()) == [768, 3072, 512]
