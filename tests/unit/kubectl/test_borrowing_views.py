@@ -70,6 +70,33 @@ def test_pod_tables_have_a_column_for_the_maximum(terminal, command):
     ]
 
 
+@pytest.mark.parametrize(
+    ("columns", "header"),
+    [
+        (80, "NODE GPU POD MEMORY PEAK ALLOC MAX COMPUTE ALLOC"),
+        (120, "NODE GPU POD MEMORY USED PEAK ALLOC MAX COMPUTE USED ALLOC"),
+    ],
+)
+def test_maximum_takes_the_place_of_the_bars_in_a_narrow_terminal(terminal, columns, header):
+    report(terminal, borrower(24))
+
+    lines = terminal.show("top", "pods", columns=columns)
+
+    assert max(map(len, lines)) <= columns
+    assert words(lines[0]) == [header]
+    assert [word for word in lines[1].split()[3:] if word.strip("█▒·")] == [
+        "+24.0",
+        "25.0",
+        "8.0",
+        "32.0",
+        "GiB",
+        "11",
+        "%",
+        "30",
+        "%",
+    ]
+
+
 def test_borrower_within_its_share_has_a_maximum_but_no_mark(terminal):
     report(terminal, borrower(8))
 

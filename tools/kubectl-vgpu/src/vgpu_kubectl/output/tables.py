@@ -36,7 +36,10 @@ NODE_LEGEND = LEGEND.replace("free", "unallocated")  # a node cannot tell whethe
 
 @dataclass(frozen=True, slots=True)
 class PodTable:
-    """The table of holders for `top pods`. A terminal omits the claim, which usually repeats the pod's name. A pipe keeps it."""
+    """The table of holders for `top pods`. A terminal omits the claim, which usually repeats the pod's name. A pipe keeps it.
+
+    In a terminal that is too narrow for the column MAX, the usage takes the place and the header of each bar.
+    """
 
     gpus: Sequence[Gpu]
     namespace: str = ""
@@ -45,6 +48,11 @@ class PodTable:
         table = holder_table(self.gpus, self.namespace)
         if console.is_terminal:
             table.columns.pop()
+            headers = [column.header for column in table.columns]
+            if "MAX" in headers and len(_GAP.join(_aligned(column)[0] for column in table.columns)) > console.width:
+                for header in ("COMPUTE", "MEMORY"):
+                    del table.columns[headers.index(header)]
+                    table.columns[headers.index(header)].header = header
         yield table
 
 
