@@ -131,8 +131,14 @@ def _advised(namespace, shell, manifest, *, used_mib):
         shell("editor", "kubectl apply -f -", _manifest("Pod", "waiting", {_MEMORY: "40Gi"}))
         namespace.wait_event("waiting", "Failed")
         recommend = partial(shell, "viewer", "kubectl vgpu recommend --min-observation 3s")
-        wait_until(lambda: re.search(rf"too large .* {used_mib / 1024:.1f} GiB", recommend()), "the claim's status has the peak")
-        yield recommend().partition("Stop what is no longer needed")[0]
+        answers = []
+
+        def is_complete():
+            answers.append(recommend())
+            return re.search(rf"too large .* {used_mib / 1024:.1f} GiB", answers[-1]) and "log was not" not in answers[-1]
+
+        wait_until(is_complete, "the claim's status has the peak, and the log was read")
+        yield answers[-1].partition("Stop what is no longer needed")[0]
     finally:
         shell("editor", "kubectl delete deployment large --ignore-not-found --cascade=foreground")
         namespace.vgpu.stack.node.update_nvml(lambda state: [gpu.update(processes=[]) for gpu in state["gpus"]])

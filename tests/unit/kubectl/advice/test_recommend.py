@@ -3,6 +3,7 @@
 import json
 import time
 from argparse import Namespace
+from dataclasses import replace
 
 import pytest
 
@@ -16,6 +17,7 @@ from vgpu_testkit.messages import Mentions
 
 BALANCE = {"manager.nvidia.com/vgpu-compute-policy": "balance"}
 EDIT = "in statefulset/web, set `manager.nvidia.com/memory: 4Gi` in the limits of container main"
+UNREADABLE = {"kind": "Status", "code": 403, "reason": "Forbidden", "message": 'cannot get resource "pods/log"'}
 MAXIMUM = {"manager.nvidia.com/max-memory": "20Gi"}
 
 
@@ -355,9 +357,37 @@ def test_new_replica_that_runs_out_of_memory_keeps_the_size_of_all(shares):
 
 
 def test_log_that_cannot_be_read_is_named(shares):
-    shares.add(log={"kind": "Status", "code": 403, "reason": "Forbidden", "message": 'cannot get resource "pods/log"'})
+    shares.add(log=UNREADABLE)
 
     assert shares.lines()[-1] == Mentions("at most 20 logs", "`kubectl vgpu why POD` before you shrink", "was not: notebook.")
+
+
+@pytest.mark.parametrize(("log", "is_command"), [("ready", True), (UNREADABLE, False)])
+def test_smaller_memory_is_a_command_only_if_the_log_of_each_replica_was_read(shares, log, is_command):
+    owner = shares.deployment("api", replicas=2)
+    shares.add("api-0", owner=owner)
+    shares.add("api-1", owner=owner, log=log)
+
+    (action,) = shares.found()[0]["actions"]
+
+    assert (bool(action["command"]), "log was not read" in action["risk"]) == (is_command, not is_command)
+
+
+@pytest.mark.parametrize(("log", "sizes"), [("no such file", [4]), (UNREADABLE, [])])
+def test_container_that_has_crashed_keeps_its_size_unless_its_log_was_read(shares, log, sizes):
+    pod, _ = shares.add(log=log)
+    pod["status"]["containerStatuses"][0]["lastState"] = {"terminated": {"exitCode": 1}}
+
+    assert [gib for _, gib, _, _ in shares.advice().values()] == sizes
+
+
+@pytest.mark.parametrize(("policy", "sizes"), [({}, []), ({"restartPolicy": "Always"}, [4, 4])], ids=["init", "sidecar"])
+def test_share_of_a_pod_whose_init_container_has_a_gpu_keeps_its_memory(shares, policy, sizes):
+    pod, _ = shares.add()
+    pod["spec"]["initContainers"] = [{"name": "load", "resources": {"claims": [{"name": "gpu"}]}, **policy}]
+    shares.uses.append(replace(shares.uses[0], container="load"))
+
+    assert [advice["suggested"]["memory_bytes"] / GIB for advice in shares.found()] == sizes
 
 
 def test_logs_of_restarted_containers_and_of_each_workload_are_read_first(shares):
@@ -426,7 +456,7 @@ def _requests(shares, monkeypatch, deployments, *, forbidden=()):
     monkeypatch.setattr(ApiServer, "answer", lambda api, path: paths.append(path.partition("?")[0]) or answer(api, path))
     with opened_api(shares.terminal) as api:
         found = recommend(Namespace(all_namespaces=True, min_observation=3600), api).document["recommendations"]
-    return paths, {share["controller"] for share in found if share["actions"][-1]["command"]}
+    return paths, {share["controller"] for share in found if share["actions"]}
 
 
 @pytest.mark.parametrize("deployments", [20, 200])

@@ -24,6 +24,7 @@ from vgpu_kubectl.model.objects import plugin_resources
 Sized = tuple[ObservedAllocation, Size, Sequence[Action]]
 
 _GROW_FIRST = "new pods lack what a resize adds to another container, so grow that one first"
+_UNREAD = "a pod whose log was not read may need more than its peak"
 _MOVES = "all replicas move to the nodes of the pool, and need room there"
 _STARTS_LIMIT = "`cores` starts a compute limit, also on an idle GPU"
 
@@ -103,7 +104,9 @@ def _plan_edit(suggestion: Suggestion, workload: Workload, facts: Facts, reasons
     held, _, size = suggestion
     totals = changed_totals(held.share.limit_with([]), size)
     change = Adviser(facts, workload.replicas, held.target).check(plan_manifest(held, workload.controller, size), totals)
-    change = edits.in_words(change, reasons)
+    replicas = (replica for replica in workload.allocations if replica.target.container == held.target.container)
+    is_unread = any(replica.has_run_out is None and size.memory_bytes < replica.share.limit.memory_bytes for replica in replicas)
+    change = edits.in_words(change, [*reasons, *[_UNREAD] * is_unread])
     return change if held.target.shares else _with_effects_of_a_share(change, held, size, facts)
 
 

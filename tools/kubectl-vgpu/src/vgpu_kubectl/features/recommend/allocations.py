@@ -13,7 +13,7 @@ from vgpu_kube.extension import target_of_claim
 from vgpu_kube.fields import claim_names
 from vgpu_kubectl.features.recommend.findings import Need, assess, assess_idleness, assess_whole_gpu
 from vgpu_kubectl.features.resize.policy.target import Share, Target, containers_of, pod_state, read_targets
-from vgpu_kubectl.features.sizing.peaks import usage_of
+from vgpu_kubectl.features.sizing.peaks import has_init_on_gpu, usage_of
 from vgpu_kubectl.features.sizing.sizes import ZERO, Size, gpu_bytes_of
 from vgpu_kubectl.model import pod_parts
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
@@ -108,11 +108,12 @@ def observe(
             use, last_use = uses.get(f"vgpu-{share.gpu}"), last_uses.get(f"vgpu-{share.gpu}")
             gpu_bytes = gpu_bytes_of(last_use, node.gpus) if last_use else None
             has_managed_memory = is_oversubscribed(holding.pod, share.gpu)
+            need = assess(share, use, min_observed_s=min_observed_s, gpu_bytes=gpu_bytes, is_oversubscribed=has_managed_memory)
             yield ObservedAllocation(
                 target=target,
                 share=share,
                 use=use,
-                need=assess(share, use, min_observed_s=min_observed_s, gpu_bytes=gpu_bytes, is_oversubscribed=has_managed_memory),
+                need=need.at_least(Size(share.limit.memory_bytes, 0)) if has_init_on_gpu(holding.pod) else need,
                 gpu_bytes=gpu_bytes,
                 node_gpus=node.gpus,
                 last_use=last_use,

@@ -40,6 +40,9 @@ class Need:
     is_idle: bool = False
     least_bytes: int | None = None
 
+    def at_least(self, size: Size) -> Need:
+        return replace(self, size=self.size.or_more(size))
+
 
 def assess(
     share: Share, use: DeviceUsage | None, *, min_observed_s: float, gpu_bytes: int | None, is_oversubscribed: bool = False

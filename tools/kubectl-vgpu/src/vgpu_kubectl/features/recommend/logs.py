@@ -92,7 +92,7 @@ def _corrected(
 ) -> Iterator[ObservedAllocation]:
     for held in allocations:
         if held.container_key not in errors:
-            yield held
+            yield replace(held, need=held.need.at_least(held.share.limit)) if _has_crashed(held) else held
         elif (error := errors[held.container_key]) is None:
             yield replace(held, has_run_out=False)
         else:
