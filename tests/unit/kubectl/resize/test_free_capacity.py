@@ -38,7 +38,7 @@ def test_attach_skips_gpus_that_are_tainted_deselected_or_allocated_whole() -> N
     assert no_room_to_attach("node-a", None, Size(30 << 30, 1), free) == (
         "no room on another GPU of node node-a for 30Gi and 1 % of the compute; "
         "GPU 0: it has the taint manager.nvidia.com/xid; GPU 3: the "
-        "device class vgpu-manager does not select it; the closest sizes that fit: `--gpu 2 --memory 23034Mi --cores 1`"
+        "device class vgpu-manager does not select it; the closest sizes that fit: `--gpu 2 --memory 22554Mi --cores 1`"
     )
 
 
@@ -48,7 +48,7 @@ def test_share_of_a_tainted_gpu_grows_only_with_a_toleration() -> None:
     assert no_room_to_resize(plain, MINIMUM, read_free([plain], DEVICES, Usage(()), DEFAULT_CLASSES)[0]) == Mentions(
         "taint", "xid"
     )
-    assert read_free([tolerant], DEVICES, Usage(()), DEFAULT_CLASSES)[0] == Size(23034 << 20, 100)
+    assert read_free([tolerant], DEVICES, Usage(()), DEFAULT_CLASSES)[0] == Size(22554 << 20, 100)
 
 
 def test_retired_shares_can_grow_but_not_be_attached() -> None:
@@ -57,7 +57,7 @@ def test_retired_shares_can_grow_but_not_be_attached() -> None:
 
     free = read_free([Share(gpu=0)], devices, Usage(()), DEFAULT_CLASSES)
 
-    assert free[0] == Size(23034 << 20, 100)
+    assert free[0] == Size(22554 << 20, 100)
     assert no_room_to_attach("node-a", 1, MINIMUM, {1: free[1]}) == Mentions("taint", "retired-kind")
 
 
