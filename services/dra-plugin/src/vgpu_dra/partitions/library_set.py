@@ -17,7 +17,6 @@ _INSTALL = (
     "install the library of vgpu-manager, built after 2026-07-29: add components/library-set "
     "(Helm: components.library-set=true), or see docs/operate/enforcement-library.md"
 )
-_NOT_INSTALLED = "the enforcement library is not installed on this node"
 _VERDICTS = VerdictCache(probe_library, clock=time.monotonic)
 
 
@@ -47,7 +46,7 @@ def accepted_digest(agent: Layout) -> str:
 def reports_missing_file(error: VgpuError | None) -> bool:
     """Returns whether `check` raised this error for a file that does not exist."""
     # A class of its own would change the label `outcome` of the operations that fail with it.
-    return _NOT_INSTALLED in str(error)
+    return isinstance(error, PreconditionFailed) and isinstance(error.__cause__, FileNotFoundError)
 
 
 def _check_access(path: PurePath, *, bits: int) -> None:
@@ -55,7 +54,7 @@ def _check_access(path: PurePath, *, bits: int) -> None:
     try:
         status = os.stat(path)
     except FileNotFoundError as exc:
-        raise PreconditionFailed(f"{path} is missing: {_NOT_INSTALLED}; {_INSTALL}") from exc
+        raise PreconditionFailed(f"{path} is missing: the enforcement library is not installed on this node; {_INSTALL}") from exc
     except OSError as exc:
         raise StorageFailed(action="read", path=str(path), error=exc) from exc
     if status.st_mode & bits != bits:
