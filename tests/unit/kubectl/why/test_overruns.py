@@ -139,7 +139,7 @@ def test_share_at_its_own_limit_gets_its_size_beside_an_overrun(scene):
     scene.tenant.objects["resourceclaims"][0]["status"]["devices"] = [entry]
     scene.event(NEIGHBOR, 90)
 
-    assert scene.why() == [Mentions("can run out of GPU memory below its limit"), Mentions("--memory 10Gi")]
+    assert scene.why() == [Mentions("--memory 10Gi"), Mentions("can run out of GPU memory below its limit")]
 
 
 def test_overrun_on_another_gpu_of_the_pod_is_not_the_cause(scene):
@@ -327,6 +327,16 @@ def test_foreign_memory_that_had_ended_before_the_error_is_not_its_cause(scene):
     foreign_ended(scene, 100, "memory")
 
     assert scene.why() == OWN_FAULT
+
+
+def test_share_at_its_limit_is_the_verdict_before_foreign_memory(scene):
+    part = DeviceUsage(gpu_uuid=GPU, device="vgpu-3", memory_limit_bytes=8 * GIB, memory_peak_bytes=8 * GIB, at_memory_limit_s=60)
+    data = encode_data([ClaimReading(pod="web", pod_uid="web", container="main", part=part)], time_s=scene.now.timestamp())
+    entry = {"driver": "manager.nvidia.com", "pool": "node-a", "device": "vgpu-3", "data": json.loads(data)}
+    scene.tenant.objects["resourceclaims"][0]["status"]["devices"] = [entry]
+    foreign(scene, 70, memory_bytes=GIB)
+
+    assert scene.why() == [Mentions("has reached its GPU memory limit; at its limit, a program"), Mentions("can fail because")]
 
 
 def test_allocation_above_the_share_gets_a_size_and_the_foreign_memory_too(scene):

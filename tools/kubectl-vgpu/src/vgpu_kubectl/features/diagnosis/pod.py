@@ -147,8 +147,8 @@ def _with_node(pod: Document, claims: Sequence[Document], measured: Sequence[Mea
     has_own_cause = not risks.issuperset(causes)
     suspicions = [] if has_own_cause else [reason for measurement in measured for reason in measurement.explain()]
     has_fault = bool(troubles) or len(state) > 1  # otherwise its state is only that it runs
-    rest = [*state, *suspicions] if has_fault else [*suspicions, *state]
-    return list(dict.fromkeys([*stale, *explain_health(pod), *causes, *rest]))
+    rest = [*causes, *state, *suspicions] if has_fault else [*suspicions, *causes, *state]
+    return list(dict.fromkeys([*stale, *explain_health(pod), *rest]))
 
 
 def _on_node(pod: Document, claims: Sequence[Document], troubles: Sequence[str], api: Api) -> list[str]:
