@@ -67,6 +67,7 @@ MOVES = {
     "vgpu_kubectl.features.resize.policy.wanted": "vgpu_kubectl.features.sizing.sizes",
     "vgpu_kubectl.features.resize.sizing": "vgpu_kubectl.features.deprecated.resize.sizing",
     "vgpu_kubectl.features.why.budgets": "vgpu_kubectl.features.deprecated.budgets",
+    "vgpu_kubectl.features.why.devices.words": "vgpu_kubectl.features.why.snapshot",
     "vgpu_kubectl.features.why.namespace": "vgpu_kubectl.features.why.tenant",
     "vgpu_kubectl.features.why.nodes": "vgpu_kubectl.features.deprecated.nodes",
     "vgpu_kubectl.features.why.pool.room": "vgpu_kubectl.features.deprecated.share_pool",

@@ -50,13 +50,15 @@ def test_room_in_a_budget_is_rounded_down_to_a_multiple_of_the_smallest_share():
 )
 def test_denial_of_an_older_webhook_never_overstates_what_the_budget_has_left(usage, spare_mib):
     """It rounds down to 0.1 GiB."""
-    message = f"namespace lab is limited to 40 GiB of GPU memory; its claims have {usage}, and this claim needs 8 GiB"
+    message = f"namespace lab is limited to 40 GiB of GPU memory; its claims have {usage}, and this one requests 8 GiB"
 
     assert _obstacle(message).spare.memory_bytes // MIB == spare_mib
 
 
 def test_denial_of_an_older_webhook_without_figures_leaves_no_room():
-    assert _obstacle("namespace lab is limited to 0 GiB of GPU memory, and this claim needs 8 GiB").room.memory_bytes < 0
+    assert (
+        _obstacle("namespace lab is limited to 0 GiB of GPU memory, and claim web-1 alone requests 8 GiB").room.memory_bytes < 0
+    )
 
 
 @pytest.mark.parametrize(("pods", "is_overdrawn"), [(4, False), (5, True)])

@@ -141,6 +141,7 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.features.sizing.lasting": "owner_of=vgpu_kube.fields:controller "
     + _moved(_KUBECTL_ADAPTERS, "find_lasting_change for_cluster"),
     "vgpu_kubectl.features.sizing.changes": _moved("vgpu_kubectl.output.commands", "with_flags"),
+    "vgpu_kubectl.features.sizing.strategies": _moved("vgpu_kubectl.features.deprecated.rollout", "is_rolling"),
     "vgpu_kubectl.features.advice.budgets": _moved(_KUBECTL_ADAPTERS, "exact_charges"),
     "vgpu_kubectl.features.advice.risks": _moved(f"{_KUBECTL_PREDICTION}.state", "workloads_of"),
     "vgpu_kubectl.features.deprecated.budgets": _moved(
@@ -221,7 +222,6 @@ RENAMES: dict[str, str] = {
     + _moved(_KUBECTL_ADAPTERS, "explain_holders"),
     "vgpu_kubectl.features.why.bound.termination": "Surroundings=NodeObstacles",
     "vgpu_kubectl.features.why.devices.dynamic_mig": "closing_taints=blocking_taints explain_all=explain_allocation_mode_all",
-    "vgpu_kubectl.features.why.devices.words": "listed=vgpu_kubectl.output.lists:listed",
     "vgpu_kubectl.features.why.pending": "judge_pending=evaluate_pending",
     "vgpu_kubectl.features.why.placement": f"NOBODY=NO_HOLDERS {_moved(_KUBECTL_METHODS, 'Placement.fill Placement.only_on')} "
     + _moved("vgpu_kubectl.features.deprecated.placement", "by_node fit_together fits room"),
@@ -230,7 +230,7 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.features.why.shares": _moved(
         "vgpu_kubectl.features.deprecated.shares", "explain_classic explain_requests explain_words"
     ),
-    "vgpu_kubectl.features.why.snapshot": "Holding=AllocatedClaim",
+    "vgpu_kubectl.features.why.snapshot": "Holding=AllocatedClaim listed=vgpu_kubectl.output.lists:listed",
     "vgpu_kubectl.features.why.tenant.quotas": _moved(f"{_KUBECTL_PREDICTION}.quotas", "quota_amount quota_usage"),
     "vgpu_kubectl.features.why.tenant.remedies": _moved(
         f"{_KUBECTL_PREDICTION}.remedies", "explain_oversized largest_size resize smaller_share stop_predecessors validate_share"

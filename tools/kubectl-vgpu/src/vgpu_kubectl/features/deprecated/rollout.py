@@ -21,11 +21,7 @@ def plan_strategy(controller: Controller | None, *, is_one_pod_enough: bool = Tr
     With `maxSurge: 0` a Deployment stops one old pod of its own choice. `is_one_pod_enough` is False if that may not free
     enough for a new pod. The edit does not name the controller.
     """
-    if (
-        controller is None
-        or controller.document is None
-        or not strategies.is_rolling(controller.kind, controller.document["spec"])
-    ):
+    if controller is None or controller.document is None or not is_rolling(controller.kind, controller.document["spec"]):
         return None
     field, document = strategies.SURGING_FIELDS[controller.kind], controller.document
     changed: Document
@@ -49,3 +45,11 @@ def plan_precaution(controller: Controller | None, *, is_budget_full: bool = Fal
         return None
     reason = "and the namespace's GPU budget does not have it, so" if is_budget_full else "so if the GPUs are full,"
     return replace(change, edit=f"the rollout of {controller} needs room for an old and a new pod, {reason} {change.edit}")
+
+
+def is_rolling(kind: str, spec: Document) -> bool:
+    """Returns whether the workload has a rolling update that can surge."""
+    return (
+        kind in strategies.SURGING_FIELDS
+        and (spec.get(strategies.SURGING_FIELDS[kind]) or {}).get("type", "RollingUpdate") == "RollingUpdate"
+    )

@@ -64,7 +64,7 @@ def explain_unavailable(container: Container) -> list[str]:
     """Returns why the container's node does not lend to it. The Event outlasts its cause, so a current loan disproves it."""
     moment = container.last_ran_at or container.now
     messages = _message_between(container, borrowing.REASON_UNAVAILABLE, moment - _REPEATED, moment + _EVENT_DELAY)
-    return [] if messages and any(map(_has_loan, _borrowing_parts(container))) else messages
+    return [] if messages and any(map(_has_loan, container.parts)) else messages
 
 
 def explain_denial(container: Container, error: OutOfMemory | None, happened: str) -> list[str]:
@@ -72,7 +72,7 @@ def explain_denial(container: Container, error: OutOfMemory | None, happened: st
 
     The list is empty if the advice for a fixed share applies: the container cannot borrow, or its share had room.
     """
-    parts = _borrowing_parts(container)
+    parts = [part for part in container.parts if part.memory_max_bytes]
     use = container.share.use if container.share else None
     if not parts or use is None or explain_unavailable(container):
         return []
@@ -110,13 +110,10 @@ def _message_between(container: Container, reason: str, start: datetime, end: da
     return []
 
 
-def _borrowing_parts(container: Container) -> list[DeviceUsage]:
-    return [part for part in container.share.parts if part.memory_max_bytes] if container.share else []
-
-
 def _has_loan(part: DeviceUsage) -> bool:
     """Returns whether the limit is above the share. A claim's status lacks the limit, so the usage has to show it there."""
-    return (part.memory_current_limit_bytes or part.memory_used_bytes or 0) > (part.memory_limit_bytes or 0)
+    limit_bytes = part.memory_current_limit_bytes
+    return limit_bytes > (part.memory_limit_bytes or 0) if limit_bytes else borrowed_bytes(part) > 0
 
 
 def _needed_bytes(part: DeviceUsage, error: OutOfMemory | None) -> tuple[int, int]:

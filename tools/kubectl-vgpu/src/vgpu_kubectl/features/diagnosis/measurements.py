@@ -16,11 +16,9 @@ from vgpu_kubectl.features.diagnosis.growth import explain_growth
 from vgpu_kubectl.features.diagnosis.out_of_memory import containers_with_claims
 from vgpu_kubectl.features.diagnosis.overruns import Container
 from vgpu_kubectl.features.sizing import sizes
-from vgpu_kubectl.features.sizing.peaks import usage_of
 from vgpu_kubectl.model.amounts import format_duration, format_quantity
 from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.objects.containers import explain_kill
-from vgpu_kubectl.model.services import read_uses
 from vgpu_kubectl.transport.api import Api
 from vgpu_state.usage import DeviceUsage
 
@@ -58,7 +56,7 @@ class Measurement:
             size = sizes.fitting_memory_bytes(max(reached))
             happened = f"container {container.name} has reached its GPU memory limit"
             lead = (
-                f"{happened}; there, a program can fail requests or fall back to the CPU; "
+                f"{happened}; at its limit, a program can fail requests or fall back to the CPU; "
                 f"unless it fills any share by design, try {format_quantity(size)}"
             )
             yield from borrowing.explain_denial(container, None, happened) or explain_growth(
@@ -70,13 +68,11 @@ def read_measurements(api: Api, pod: Document) -> list[Measurement]:
     """Returns a measurement for each container with a claim that has started, unless it has completed."""
     containers = containers_with_claims(api, pod) if fields.phase(pod) == "Running" else []
     started = [container for container in containers if container.is_running or container.termination.get("exitCode")]
-    uses, _ = read_uses(api, [pod["spec"]["nodeName"]] if started else [], namespace=pod["metadata"]["namespace"])
+    return [Measurement(container=container, shares=list(filter(_is_share, container.parts))) for container in started]
 
-    def shares(container: Container) -> list[DeviceUsage]:
-        parts = usage_of(uses, pod, container.name).values()
-        return [part for part in parts if part.device.startswith("vgpu-") and part.memory_limit_bytes]
 
-    return [Measurement(container=container, shares=shares(container)) for container in started]
+def _is_share(part: DeviceUsage) -> bool:
+    return part.device.startswith("vgpu-") and bool(part.memory_limit_bytes)
 
 
 def _describe_share(share: DeviceUsage) -> str:

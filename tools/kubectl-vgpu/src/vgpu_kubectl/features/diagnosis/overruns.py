@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -20,6 +20,7 @@ from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
 from vgpu_state.objects.overruns import NeighborOverrun, Overrun
 from vgpu_state.units import MIB
+from vgpu_state.usage import DeviceUsage
 
 _ASK = f"ask the cluster's operator, to whom `kubectl vgpu doctor` names them: {PAGE}"
 _ROUNDING_BYTES = 6 * MIB  # PyTorch prints GiB with two decimals
@@ -77,6 +78,10 @@ class Container:
     @cached_property
     def share(self) -> ContainerShare | None:
         return find_share(self.api, self.pod, self.spec)
+
+    @property
+    def parts(self) -> Sequence[DeviceUsage]:
+        return self.share.parts if self.share else ()
 
     def neighbors_at(self, moment: datetime | None) -> NeighborOverrun | None:
         excesses = self.history.of_others(self.name, moment) if moment else []

@@ -61,13 +61,9 @@ def _grows(suggestion: Suggestion) -> bool:
 
 def _plan_growth(group: Sequence[Suggestion], workload: Workload, facts: Facts) -> list[Sized]:
     """Plans the resizes of one container. If all replicas get the same one, it is one command."""
-    planned = [
-        _grow(suggestion.held, suggestion.size.or_more(suggestion.held.share.limit), workload, facts)
-        if _grows(suggestion)
-        else (suggestion.held, suggestion.held.share.limit, [])
-        for suggestion in group
-    ]
-    targets = [held.target for held in workload.allocations if held.target.container == group[0].held.target.container]
+    replicas, container = workload.replicas, group[0].held.target.container
+    planned = [_grow(held, size.or_more(held.share.limit), replicas, facts) for held, size, _ in group]
+    targets = [target for target in replicas.targets if target.container == container]
     totals = {changed_totals(held.share.limit, size) for held, size, _ in planned}
     are_resized = all(actions and actions[0].effect is Effect.RESIZE for _, _, actions in planned)
     if are_resized and len(totals) == 1 and len(planned) == len(targets) > 1 and (command := workload_command(targets, *totals)):
@@ -75,13 +71,13 @@ def _plan_growth(group: Sequence[Suggestion], workload: Workload, facts: Facts) 
     return planned
 
 
-def _grow(held: ObservedAllocation, wanted: Size, workload: Workload, facts: Facts) -> Sized:
-    growth = Adviser(facts, workload.replicas, held.target, held.node_use).grow(held.share, wanted, held.need.least_bytes)
+def _grow(held: ObservedAllocation, wanted: Size, replicas: edits.Replicas, facts: Facts) -> Sized:
+    if wanted == (limit := held.share.limit):
+        return held, limit, []
+    growth = Adviser(facts, replicas, held.target, held.node_use).grow(held.share, wanted, held.need.least_bytes)
     if growth.command:
-        return held, growth.size, [_resize_action(held.share.limit, growth.size, growth.command)]
-    change = growth.edit or LastingChange(
-        controller="", edit=f"make room for {changed_totals(held.share.limit, wanted).describe()}"
-    )
+        return held, growth.size, [_resize_action(limit, growth.size, growth.command)]
+    change = growth.edit or LastingChange(controller="", edit=f"make room for {changed_totals(limit, wanted).describe()}")
     change = replace(change, edit="; ".join([change.edit, *growth.clauses]))
     return held, growth.size, [as_action(Effect.RESTART if growth.edit else Effect.PREPARE, change)]
 
@@ -120,6 +116,5 @@ def _with_effects_of_a_share(change: LastingChange, held: ObservedAllocation, si
 
 def _resize_action(limit: Size, size: Size, command: str) -> Action:
     risk = "" if limit.fits_in(size) else risks.SHRINKING
-    return Action(
-        effect=Effect.RESIZE, change=f"resize it to {changed_totals(limit, size).describe()}", command=command, risk=risk
-    )
+    change = f"resize it to {changed_totals(limit, size).describe()}"
+    return Action(effect=Effect.RESIZE, change=change, command=command, risk=risk)

@@ -99,7 +99,9 @@ class Suggestion(NamedTuple):
 
 def plan_sizes(workload: Workload) -> Iterator[Suggestion]:
     """Yields the sizes, unchecked. One manifest sizes all replicas and all GPUs of a container, so the largest need decides."""
-    largest, instead_of_gpu = _largest_needs(workload.allocations), _shares_instead_of_gpus(workload.allocations)
+    in_manifest = (held for held in workload.allocations if held.target.shares and held.share.own != ZERO)
+    largest = _largest_by_container((held, _without_minimums(held)) for held in in_manifest)
+    instead_of_gpu = _shares_instead_of_gpus(workload.allocations)
     for held in workload.allocations:
         if held.use is None or not (held.need.is_conclusive or held.need.is_idle):
             continue
@@ -132,21 +134,17 @@ def is_only_stop(findings: tuple[Finding, ...], actions: Sequence[Action]) -> bo
     return findings == (Finding.IDLE,) and bool(actions)
 
 
-def _largest_needs(allocations: Sequence[ObservedAllocation]) -> dict[str, Size]:
-    """Returns the largest need by container, among the shares that the manifest sizes."""
+def _largest_by_container(needs: Iterable[tuple[ObservedAllocation, Size]]) -> dict[str, Size]:
     largest: dict[str, Size] = {}
-    for held in allocations:
-        if held.target.shares and held.share.own != ZERO:
-            largest[held.target.container] = largest.get(held.target.container, ZERO).or_more(_without_minimums(held))
+    for held, size in needs:
+        largest[held.target.container] = largest.get(held.target.container, ZERO).or_more(size)
     return largest
 
 
 def _shares_instead_of_gpus(allocations: Sequence[ObservedAllocation]) -> dict[str, Size]:
     """Returns, by container, the share that is enough for all its replicas and smaller than each replica's GPU."""
     devices = [held for held in allocations if not held.target.shares]
-    largest: dict[str, Size] = {}
-    for held in devices:
-        largest[held.target.container] = largest.get(held.target.container, ZERO).or_more(held.need.size)
+    largest = _largest_by_container((held, held.need.size) for held in devices)
     for held in devices:
         if held.need.size == held.share.limit or not largest.get(held.target.container, ZERO).fits_in(held.share.limit):
             largest.pop(held.target.container, None)

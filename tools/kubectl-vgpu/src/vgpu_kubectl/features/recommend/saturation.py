@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from vgpu_kube.documents import Document
 from vgpu_kube.requests import spreading
+from vgpu_kubectl.features.advice.risks import DELETION
 from vgpu_kubectl.features.recommend.allocations import Kind, ObservedAllocation
 from vgpu_kubectl.features.recommend.plan import Action, Effect, Workload, as_action
 from vgpu_kubectl.features.resize.policy import edits
@@ -129,11 +130,7 @@ def _plan_actions(shares: Sequence[_BusyShare], finish: ChangeCompleter) -> Iter
     if not plain:
         last = max((share.held for share in shares), key=lambda held: spreading.level_of(held.share.request) or 0)
         edit = f"these pods are set to spread already, so recreate pod {last.target.name}; if it stays, see {_PAGE}"
-        yield as_action(Effect.RESTART, finish(last.target.pod, _plan_recreation(last.target.pod, edit)))
-
-
-def _plan_recreation(pod: Document, edit: str) -> LastingChange:
-    return LastingChange(controller="", edit=edit, risk=plan_edit(pod, None, edit).risk)
+        yield as_action(Effect.RESTART, finish(last.target.pod, LastingChange(controller="", edit=edit, risk=DELETION)))
 
 
 def _plan_spreading(pod: Document, controller: Controller | None) -> LastingChange:

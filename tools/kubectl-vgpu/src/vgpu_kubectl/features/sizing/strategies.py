@@ -8,19 +8,15 @@ SURGING_FIELDS = {"Deployment": "strategy", "DaemonSet": "updateStrategy"}
 _DEFAULT_OF_DEPLOYMENT = "25%"
 
 
-def is_rolling(kind: str, spec: Document) -> bool:
-    """Returns whether the workload has a rolling update that can surge."""
-    return kind in SURGING_FIELDS and (spec.get(SURGING_FIELDS[kind]) or {}).get("type", "RollingUpdate") == "RollingUpdate"
-
-
 def keeps_old_pods(kind: str, spec: Document) -> bool:
     """Returns whether every old pod runs until a new one is ready.
 
     Source: ResolveFenceposts in Kubernetes' pkg/controller/deployment/util. A surge rounds up, maxUnavailable rounds down.
     """
-    if not is_rolling(kind, spec):
+    strategy = spec.get(SURGING_FIELDS.get(kind, "")) or {}
+    if kind not in SURGING_FIELDS or strategy.get("type", "RollingUpdate") != "RollingUpdate":
         return False
-    rolling, replicas = (spec.get(SURGING_FIELDS[kind]) or {}).get("rollingUpdate") or {}, spec.get("replicas", 1)
+    rolling, replicas = strategy.get("rollingUpdate") or {}, spec.get("replicas", 1)
     if kind == "DaemonSet":
         return _percent_of_a_pod(rolling.get("maxSurge", 0), 1) > 0
     surge, unavailable = (rolling.get(name, _DEFAULT_OF_DEPLOYMENT) for name in ("maxSurge", "maxUnavailable"))

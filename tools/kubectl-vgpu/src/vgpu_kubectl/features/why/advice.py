@@ -10,10 +10,9 @@ from itertools import chain, islice
 
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling.victims import spare
-from vgpu_kubectl.features.why.devices.words import shown_place
 from vgpu_kubectl.features.why.placement import NO_HOLDERS, Names, Placement, allocations_on
 from vgpu_kubectl.features.why.preemption import NEEDS_COMPONENT
-from vgpu_kubectl.features.why.snapshot import Node, Pod, precedes
+from vgpu_kubectl.features.why.snapshot import Node, Pod, precedes, shown_place
 from vgpu_kubectl.features.why.tenant.rollouts import explain_rollout
 from vgpu_kubectl.features.why.tenant.view import NamespaceView
 from vgpu_kubectl.output.lists import listed

@@ -22,9 +22,8 @@ from vgpu_kube.scheduling.capacity import consumption
 from vgpu_kube.scheduling.claims import Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kubectl.features.why.devices import admin, dynamic_mig
-from vgpu_kubectl.features.why.devices.words import shown_place
 from vgpu_kubectl.features.why.placement import NO_HOLDERS, Placement, free_shares
-from vgpu_kubectl.features.why.snapshot import Node
+from vgpu_kubectl.features.why.snapshot import Node, shown_place
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.documents import format_taint
 from vgpu_kubectl.model.requests import DeviceClassIndex
@@ -64,9 +63,7 @@ def explain_placement(placement: Placement) -> list[str]:
 def explain_unavailable(placement: Placement) -> Iterator[str]:
     """Names the matching devices that the scheduler skips because of a taint or an incomplete pool."""
     tainted, switching, incomplete = {}, set(), set()
-    pairs = ((request, node) for request in placement.requests for node in placement.eligible)
-    selected = ((request, device) for request, node in pairs for device in request.select(node.devices))
-    for request, device in selected:
+    for _, request, device in placement.matches():
         taints = () if dynamic_mig.is_placement(device) else device.blocking_taints(request.tolerations)
         if any(taint["key"] == driver.RETIRED_KIND_TAINT for taint in taints):
             switching.add(device.node)
@@ -97,14 +94,8 @@ def explain_drivers(placement: Placement) -> Iterator[str]:
 
 def explain_disks(placement: Placement) -> Iterator[str]:
     """Names the nodes whose matching devices are tainted because dra-plugin cannot write to their disk."""
-    names = sorted(
-        {
-            device.node
-            for _, request, device in placement.matches()
-            if any(taint["key"] == driver.DISK_TAINT for taint in device.blocking_taints(request.tolerations))
-        }
-    )
-    if names:
+    blocked = ((node, device.blocking_taints(request.tolerations)) for node, request, device in placement.matches())
+    if names := sorted({node.name for node, taints in blocked for taint in taints if taint["key"] == driver.DISK_TAINT}):
         yield f"the disk is full or read-only on {listed(names)}; `kubectl vgpu doctor {names[0]}` names the directory"
 
 

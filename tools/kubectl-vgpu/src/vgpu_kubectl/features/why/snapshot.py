@@ -17,7 +17,9 @@ from vgpu_kube.scheduling.resources import pod_requests, reserved_requests
 from vgpu_kubectl.features.advice import unconverted
 from vgpu_kubectl.features.advice.risks import owner_of
 from vgpu_kubectl.features.sizing.strategies import SURGING_FIELDS
+from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.requests import DeviceClassIndex
+from vgpu_state import driver
 
 _SURGING = {kind.lower(): kind for kind in SURGING_FIELDS}
 
@@ -115,6 +117,12 @@ def read_nodes(
 def full_name(document: Document) -> str:
     metadata = document.get("metadata") or {}
     return f"{metadata.get('namespace')}/{metadata.get('name')}"
+
+
+def shown_place(device: PoolDevice) -> str:
+    """Names a device for a message, such as "node-a, GPU 3"."""
+    number = gpu_number(device.id.device) if device.id.driver == driver.NAME else None
+    return f"{device.node}, device {device.id.device}" if number is None else f"{device.node}, GPU {number}"
 
 
 def holders_of(claim: Document) -> frozenset[str]:

@@ -12,11 +12,10 @@ from vgpu_kube.scheduling.claims import Request
 from vgpu_kube.scheduling.nodes import selects_labels
 from vgpu_kube.scheduling.schedulers import DEFAULT_SCHEDULER as DEFAULT_SCHEDULER
 from vgpu_kube.scheduling.schedulers import is_kube_scheduler
-from vgpu_kubectl.features.why.devices.words import shown_place
 from vgpu_kubectl.features.why.placement import Placement
 from vgpu_kubectl.features.why.resources import unserved
 from vgpu_kubectl.features.why.shares import explain_selectors
-from vgpu_kubectl.features.why.snapshot import Snapshot, required_terms
+from vgpu_kubectl.features.why.snapshot import Snapshot, required_terms, shown_place
 
 _CAPACITY_UNKNOWN = "free capacity is unknown, because you lack permission to list"
 _VOLUMES = "its persistent volumes"

@@ -20,9 +20,8 @@ from vgpu_kubectl.features.deprecated.prediction.pace import Pace, Space, plan_p
 from vgpu_kubectl.features.deprecated.prediction.proposal import Proposal
 from vgpu_kubectl.features.deprecated.prediction.state import ClusterState
 from vgpu_kubectl.features.why import unknowns
-from vgpu_kubectl.features.why.devices.words import shown_place
 from vgpu_kubectl.features.why.placement import NO_HOLDERS, Names, Placement, allocations_on, free_amount
-from vgpu_kubectl.features.why.snapshot import AllocatedClaim, Node, full_name
+from vgpu_kubectl.features.why.snapshot import AllocatedClaim, Node, full_name, shown_place
 from vgpu_kubectl.features.why.tenant.view import gpu_requests
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.output.lists import listed

@@ -10,9 +10,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 
+from vgpu_kube.pods.short_form import MEMORY
 from vgpu_kube.quantity import parse_exactly
 from vgpu_kube.requests.denials import Cause, LargerThanAnyGpu, OverBudget
 from vgpu_kubectl.features.sizing.sizes import MINIMUM, ZERO, Size
+from vgpu_kubectl.features.why.tenant.denials import parse_figures
 from vgpu_kubectl.transport.errors import Rejected
 from vgpu_state.units import GIB
 
@@ -20,12 +22,6 @@ _ANY = 1 << 60
 UNLIMITED = Size(_ANY, _ANY)
 _OVERDRAWN = Size(-_ANY, -_ANY)
 
-# A webhook before 0.8.0 writes GiB, rounded down to 0.1.
-_BUDGET = re.compile(
-    r"(?P<facts>namespace \S+ is limited to (?P<most>[\d.]+(?:[MG]i)?)(?P<unit> GiB| %|) of GPU \w+"
-    r"(?:; its claims have (?P<used>[\d.]+(?:[MG]i)?)(?P=unit) \(.*?\))?), and this "
-    r"(?:[^;]*; (?:delete one, or )?request at most (?P<room>[\d.]+(?:[MG]i)?))?"
-)
 _LARGER_THAN_ANY_GPU = re.compile(r"of one GPU, but the largest has|and the maximum is \d")
 # Source: kubernetes, staging/src/k8s.io/apiserver/pkg/admission/plugin/resourcequota/controller.go
 _QUOTA = re.compile(r"exceeded quota: (?P<name>\S+), requested: \S+, used: (?P<used>\S+), limited: (?P<most>\S+)")
@@ -87,20 +83,14 @@ def least(sizes: Iterable[Size]) -> Size:
 def _causes_in(message: str) -> list[Cause]:
     """Parses the causes from the text of a denial, as from a webhook before 0.3.0, or as the scheduler quotes it.
 
-    `left` is never more than the budget has left.
+    `left` is never more than the budget has left, although a webhook before 0.8.0 rounds down to 0.1 GiB.
     """
     causes: list[Cause] = [LargerThanAnyGpu()] if _LARGER_THAN_ANY_GPU.search(message) else []
-    for match in _BUDGET.finditer(message):
-        capacity, least = ("cores", 1) if match["unit"] == " %" else ("memory", MINIMUM.memory_bytes)
-        unit = GIB if match["unit"] == " GiB" else 1
-        left = -_ANY
-        if match["room"]:  # the webhook names it only if the smallest share fits
-            left = max(int(parse_exactly(match["room"], field="room") * unit), least)
-        elif match["used"]:
-            left = (
-                int((parse_exactly(match["most"], field="most") - parse_exactly(match["used"], field="used")) * unit) - unit // 10
-            )
-        causes.append(OverBudget(capacity=capacity, left=left, facts=match["facts"]))
+    for figures in parse_figures(message):
+        capacity, least = ("memory", MINIMUM.memory_bytes) if figures.resource == MEMORY else ("cores", 1)
+        unused = figures.limit - figures.used - GIB // 10 * (" GiB" in figures.facts) if figures.claims else -_ANY
+        left = max(figures.free, least) if figures.free else unused  # The webhook names it only if the smallest share fits.
+        causes.append(OverBudget(capacity=capacity, left=left, facts=figures.facts))
     return causes
 
 

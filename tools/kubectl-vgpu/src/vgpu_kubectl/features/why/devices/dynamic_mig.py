@@ -15,9 +15,8 @@ from vgpu_kube.scheduling.allocator import Usage
 from vgpu_kube.scheduling.claims import Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import untolerated
-from vgpu_kubectl.features.why.devices.words import shown_place
 from vgpu_kubectl.features.why.placement import Placement, allocations_on
-from vgpu_kubectl.features.why.snapshot import Node
+from vgpu_kubectl.features.why.snapshot import Node, shown_place
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.documents import format_taint
 from vgpu_kubectl.model.objects.dynamic_mig import format_slices

@@ -12,9 +12,9 @@ from vgpu_kube.quantity import parse_exactly
 _AMOUNT = r"[0-9]{1,12}(?:[MG]i|(?:\.[0-9])? GiB| %)"
 # Source: vgpu_webhook.budgets.policy.sentences
 _FIGURES = re.compile(
-    rf"is limited to (?P<limit>{_AMOUNT}) of GPU (?P<resource>memory|compute)"
-    rf"(?:; its claims have (?P<used>{_AMOUNT}) \((?P<claims>[^()]*)\))?"
-    rf", and [\w ]+ requests? (?P<requested>{_AMOUNT})"
+    rf"(?P<facts>namespace \S+ is limited to (?P<limit>{_AMOUNT}) of GPU (?P<resource>memory|compute)"
+    rf"(?:; its claims have (?P<used>{_AMOUNT}) \((?P<claims>[^()]*)\))?)"
+    rf", and [^;]+? requests? (?P<requested>{_AMOUNT})"
     rf"(?:; (?:delete one, or )?request at most (?P<free>{_AMOUNT}))?"
 )
 _CLAIM = re.compile(rf"([a-z0-9.-]+) ({_AMOUNT})")
@@ -24,7 +24,8 @@ _CLAIM = re.compile(rf"([a-z0-9.-]+) ({_AMOUNT})")
 class BudgetFigures:
     """The figures in a budget's denial, in bytes or percent. A webhook before 0.8.0 rounds memory down to 0.1 GiB.
 
-    `resource` is a name of the short form. `claims` has the amounts of the largest claims, by name.
+    `resource` is a name of the short form. `claims` has the amounts of the largest claims, by name. `facts` is the
+    denial's text about the budget and its use.
     """
 
     resource: str
@@ -33,6 +34,7 @@ class BudgetFigures:
     free: int
     limit: int
     claims: Mapping[str, int]
+    facts: str = ""
 
 
 def parse_figures(message: str) -> Iterator[BudgetFigures]:
@@ -42,6 +44,7 @@ def parse_figures(message: str) -> Iterator[BudgetFigures]:
         yield BudgetFigures(
             resource=short_form.MEMORY if match["resource"] == "memory" else short_form.CORES,
             claims={name: _parse_amount(amount) for name, amount in _CLAIM.findall(match["claims"] or "")},
+            facts=match["facts"],
             **amounts,
         )
 
