@@ -16,7 +16,8 @@ from vgpu_testkit.cluster.vgpu.webhook import restarted_webhook, webhook
 from vgpu_testkit.kubectl.scheduling import claim_for, share
 
 _OPTION = "--webhook-namespace=kube-public"
-# Kubernetes doubles its pause from 5 ms, so it is then 655 s: far longer than this test waits. A Job's is at most 60 s.
+# Kubernetes doubles its pause from 5 ms, so the next one is 655 s. It first completes an earlier, shorter pause, so a workload
+# can also recover by itself. A Job's pause is at most 60 s.
 _FAILURES = 18
 
 
@@ -56,18 +57,19 @@ def test_rejected_pods_and_claims_start_when_the_webhook_is_back(cluster: Cluste
         process.kill()
         process.wait()
         claim = {"metadata": {"name": "probe"}, "spec": claim_for(share(4, 10))["spec"]}
-        for site, names in ((limited, "abc"), (freed, "a")):
+        for site, names in ((freed, "a"), (limited, "abc")):
             label_namespace(site, {MEMORY_BUDGET: "8Gi"})
             wait_until(lambda site=site: denial(site.api, "POST", site.claims, claim), "the budget applies")
             for name in names:
                 _create_backed_off(site, site.pods, site.pod() | {"metadata": {"name": name}})
-        label_namespace(freed, {MEMORY_BUDGET: None})
         spec = pod_with(unlimited, {"manager.nvidia.com/memory": "4Gi"})["spec"]
         for resource, api in WORKLOADS.items():
             path = f"{api}/namespaces/{unlimited.name}/{resource}"
             failures = 4 if resource == "jobs" else _FAILURES
             _create_backed_off(unlimited, path, workload(resource, "web", spec), failures=failures)
         assert unlimited.place(unlimited.pod()) == "a"  # Without a budget, a claim does not need the webhook.
+        # This comes last, because Kubernetes keeps one of the earlier, shorter pauses.
+        label_namespace(freed, {MEMORY_BUDGET: None})
 
         with restarted_webhook(cluster, _OPTION):
             owners = [pod["metadata"].get("ownerReferences", [{"kind": "none"}])[0]["kind"] for pod in _wait_bound(unlimited, 6)]
