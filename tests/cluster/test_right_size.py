@@ -177,8 +177,12 @@ def _shrink_without_room(namespace, shell, limits, *, used_mib):
         (command,) = _commands(printed)
 
         shell("editor", command)
+        assert _wait_for_cause(shell, "deploy/large", "default/waiting could take the GPU of an old pod") == []
+        shell("editor", "kubectl delete pod waiting")
         _complete_stalled_rollout(shell, "large")
+        shell("viewer", "kubectl rollout status deployment/large --timeout=60s")
 
+        shell("editor", "kubectl apply -f -", _manifest("Pod", "waiting", {_MEMORY: "40Gi"}))
         namespace.wait_running("waiting")
         return _sizes(namespace, "large")
 

@@ -50,7 +50,9 @@ def test_share_at_its_limit_grows_once_its_neighbor_has_shrunk(node: OneNode) ->
     wait_until(lambda: node.shell(_CAPACITIES).split() == [str(7786 << 20)] * 3, "tenants know the capacity", timeout_s=120)
 
     on_a_full_card = why()
-    assert on_a_full_card == Mentions("has 0Mi free", f"default/{LLM.name}", f"default/{MEDIA.name}", "outside all shares use 600Mi")
+    assert on_a_full_card == Mentions(
+        "has 0Mi free", f"default/{LLM.name}", f"default/{MEDIA.name}", "outside all shares use 600Mi"
+    )
     assert (_commands(on_a_full_card), _commands(recommend())) == ([], [])
     assert _edit_by_hand(node, recommend(), LLM) == "2Gi"
     (resize,) = _commands(why())

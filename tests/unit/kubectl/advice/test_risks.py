@@ -52,15 +52,20 @@ def actions(shares):
     return [(action["risk"], action["command"]) for action in shares.found()[0]["actions"]]
 
 
-def test_strategy_is_followed_by_its_risk_and_the_competitors(tenant):
+def test_strategy_is_followed_by_its_risk_and_withheld_beside_a_competitor(tenant):
     stall_rollout(tenant)
-    add_pending(tenant.terminal, "batch", "default")
     add_pending(tenant.terminal, "hidden")
     add_pending(tenant.terminal, "no-gpu", "default", containers=[{"name": "main"}])
-
     assert tenant.why("new")[0].partition("predecessor default/old; ")[2] == (
         "set maxSurge: 0 and maxUnavailable: 1 in spec.strategy.rollingUpdate; risk: a running pod stops first, and if a "
-        "pending pod of any namespace takes its GPU, that replica is down until a GPU is free again (pending now: default/batch)"
+        "pending pod of any namespace takes its GPU, that replica is down until a GPU is free again"
+    )
+
+    add_pending(tenant.terminal, "batch", "default")
+
+    assert tenant.why("new")[0].partition("predecessor default/old; ")[2] == (
+        "the pending pod default/batch could take the GPU of an old pod that stops first; "
+        "make room, undo the update, or run `kubectl vgpu why` again when no other pod waits for a GPU"
     )
 
 
@@ -70,7 +75,7 @@ def test_pending_pod_that_is_being_deleted_does_not_compete(tenant):
         add_pending(tenant.terminal, name, "default")
     tenant.objects["pods"][-1]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
 
-    assert tenant.why("new")[0] == Mentions("(pending now: default/batch)")
+    assert tenant.why("new")[0] == Mentions("the pending pod default/batch could take")
 
 
 @pytest.mark.parametrize(

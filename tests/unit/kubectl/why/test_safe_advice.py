@@ -293,8 +293,17 @@ def test_old_pod_holds_what_a_resize_has_added(terminal, gpu_gib, budget):
     assert card.advise("new")[1] == [PATCH]
 
 
-def with_waiting_pod(card):
+def test_strategy_is_not_offered_while_another_pod_waits_for_a_gpu(terminal):
+    card = Card(terminal, 24)
+    card.run("old", 16, card.web(16))
+    card.update(16)
     card.pending("batch", 10, NO_ROOM)["metadata"]["namespace"] = "team-b"
+
+    text, commands = card.advise("new")
+
+    assert (text, "maxSurge" in text, commands) == (Mentions("team-b/batch could take the GPU of an old pod"), False, [])
+    card.objects["pods"].pop()
+    assert card.advise("new")[1] == [PATCH]
 
 
 def with_host_port(card):
@@ -309,13 +318,12 @@ def with_operator(card):
 @pytest.mark.parametrize(
     ("change", "words"),
     [
-        (with_waiting_pod, "(pending now: team-b/batch)"),
         (Card.hide, "risk"),
         (with_host_port, "risk"),
         (with_operator, "through inferenceservice/llm; risk"),
     ],
 )
-def test_strategy_is_only_named_if_another_pod_may_get_the_gpu(terminal, change, words):
+def test_strategy_is_only_named_if_something_is_hidden_or_an_operator_decides(terminal, change, words):
     card = Card(terminal, 24)
     card.run("old", 16, card.web(16))
     card.update(16)
@@ -341,7 +349,7 @@ def test_strategy_is_not_offered_to_a_rollout_that_grows(terminal, is_tenant):
     assert ("resize the old pods" in text, "maxSurge" in text, commands) == (True, False, [])
 
 
-def test_strategy_is_no_command_if_the_new_pod_lacks_cpu_in_the_place_of_the_old(terminal):
+def test_strategy_is_not_offered_if_the_new_pod_lacks_cpu_in_the_place_of_the_old(terminal):
     card = Card(terminal, 80)
     card.set_budget(memory="20Gi")
     card.run("old", 16, card.web(16))
@@ -351,7 +359,8 @@ def test_strategy_is_no_command_if_the_new_pod_lacks_cpu_in_the_place_of_the_old
 
     resources["requests"] = {"cpu": "4"}
 
-    assert card.advise("new")[1] == []
+    text, commands = card.advise("new")
+    assert (text, "maxSurge" in text, commands) == (Mentions("does not fit in the place of each old one"), False, [])
 
 
 def test_strategy_is_not_offered_to_a_rollout_below_the_peak(terminal):

@@ -1,7 +1,7 @@
 """Explains a stalled rollout: the new pod waits for its predecessors' resources, and they wait for the new pod. Pure.
 
-The old pods are the service, so a strategy that stops them first is offered only if each holds what its successor needs. It is a
-command only if nothing is hidden, and no other pod waits that could take the released GPU.
+The old pods are the service, so a strategy that stops them first is offered only if each holds what its successor needs, and no
+other pod is seen to wait that could take the released GPU. It is a command only if nothing is hidden.
 """
 
 from __future__ import annotations
@@ -81,6 +81,11 @@ def _objection(pod: Document, claims: Sequence[Document], view: NamespaceView) -
     peak_bytes = max((peak.memory_bytes for name in share_containers(pod) for peak in view.peaks_of(pod, name)), default=0)
     if peak_bytes > _largest_bytes(requested_by(pod, claims)):
         return f"an old pod has used {format_quantity(peak_bytes)}, which the new share does not hold, so check its size first"
+    if waiting := view.competitors(pod):
+        return (
+            f"the pending pod {listed(waiting)} could take the GPU of an old pod that stops first; "
+            "make room, undo the update, or run `kubectl vgpu why` again when no other pod waits for a GPU"
+        )
     return ""
 
 
@@ -93,7 +98,9 @@ def _stop_old_pods(pod: Document, claims: Sequence[Document], view: NamespaceVie
     has_all = not is_known or len(view.running_replicas(pod)) >= view.count_replicas(pod)
     if kind == "Deployment" and not (is_one_pod_enough and has_all):
         edit = "use the strategy Recreate, because with maxSurge: 0 one stopped pod may not free enough"
-    elif is_known and is_one_pod_enough and _will_complete(pod, claims, view):
+    elif (fits := _fits_in_place(pod, claims, view) if is_one_pod_enough else None) is False:
+        return "the new pod does not fit in the place of each old one, so stopping one first could leave neither running"
+    elif fits and is_known and _is_large_enough(pod, claims, view):
         patch = json.dumps({"spec": {field: _ONE_AT_A_TIME}}, separators=(",", ":"))
         command = shlex.join(("kubectl", "patch", str(controller), "-n", pod["metadata"]["namespace"], "-p", patch))
     if controller and not is_known:
@@ -102,24 +109,24 @@ def _stop_old_pods(pod: Document, claims: Sequence[Document], view: NamespaceVie
     return view.format_change(pod, LastingChange(controller=str(controller), edit=edit, command=command, risk=risks.OUTAGE))
 
 
-def _will_complete(pod: Document, claims: Sequence[Document], view: NamespaceView) -> bool:
-    """Returns whether the user sees all that can keep the new pod from the place of an old one, and nothing does.
+def _fits_in_place(pod: Document, claims: Sequence[Document], view: NamespaceView) -> bool | None:
+    """Returns whether the new pod fits in the place of each old one, or None if the user does not see all that decides it.
 
-    A pod without a UID was rejected, so its next obstacle is unknown. A smaller share needs the peaks of the old pods.
+    A pod without a UID was rejected, so its next obstacle is unknown.
     """
-    if (
-        view.snapshot is None
-        or "resourceslices" in view.snapshot.hidden
-        or not pod["metadata"].get("uid")
-        or view.competitors(pod)
-    ):
-        return False
-    placement, wanted_bytes = Placement(pod, claims, view.snapshot), _largest_bytes(requested_by(pod, claims))
-    is_measured = all(peak.is_complete for name in share_containers(pod) for peak in view.peaks_of(pod, name))
-    is_smaller = any(wanted_bytes < _largest_bytes(view.held_by(old)) for old in _running_predecessors(pod, view))
+    if view.snapshot is None or "resourceslices" in view.snapshot.hidden or not pod["metadata"].get("uid"):
+        return None
+    placement = Placement(pod, claims, view.snapshot)
     with suppress(Undecided):
-        return (is_measured or not is_smaller) and not unchecked_rules(placement, pod) and placement.replaces_any_predecessor()
-    return False
+        return None if unchecked_rules(placement, pod) else placement.replaces_any_predecessor()
+    return None
+
+
+def _is_large_enough(pod: Document, claims: Sequence[Document], view: NamespaceView) -> bool:
+    """Returns whether the new share is known to hold what the old pods use. A smaller one needs their complete peaks."""
+    wanted_bytes = _largest_bytes(requested_by(pod, claims))
+    is_smaller = any(wanted_bytes < _largest_bytes(view.held_by(old)) for old in _running_predecessors(pod, view))
+    return not is_smaller or all(peak.is_complete for name in share_containers(pod) for peak in view.peaks_of(pod, name))
 
 
 def _largest_bytes(requests: Sequence[RequestedDevices]) -> float:
