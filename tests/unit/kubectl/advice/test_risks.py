@@ -65,7 +65,7 @@ def test_strategy_is_followed_by_its_risk_and_withheld_beside_a_competitor(tenan
 
     assert tenant.why("new")[0].partition("predecessor default/old; ")[2] == (
         "the pending pod default/batch could take the GPU of an old pod that stops first; "
-        "make room, undo the update, or run `kubectl vgpu why` again when no other pod waits for a GPU"
+        "make room, undo the update, or repeat this command when no other pod waits for a GPU"
     )
 
 

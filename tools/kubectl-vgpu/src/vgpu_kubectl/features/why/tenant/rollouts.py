@@ -84,7 +84,7 @@ def _objection(pod: Document, claims: Sequence[Document], view: NamespaceView) -
     if waiting := view.competitors(pod):
         return (
             f"the pending pod {listed(waiting)} could take the GPU of an old pod that stops first; "
-            "make room, undo the update, or run `kubectl vgpu why` again when no other pod waits for a GPU"
+            "make room, undo the update, or repeat this command when no other pod waits for a GPU"
         )
     return ""
 
