@@ -130,7 +130,7 @@ REJECTED: tuple[tuple[str, Change, tuple[str, ...]], ...] = (
         result(consumedCapacity={"memory": "0"}),
         (WHO, "memory is 0 bytes", "256Mi"),
     ),
-    ("memory beyond", result(consumedCapacity={"memory": "80Gi"}), (WHO, "memory is 81920Mi", "at most 81079Mi")),
+    ("memory beyond", result(consumedCapacity={"memory": "80Gi"}), (WHO, "memory is 81920Mi", "at most 81559Mi")),
     ("memory in words", result(consumedCapacity={"memory": "much"}), (RESULT, "consumedCapacity.memory is 'much'", "8Gi")),
     ("capacity no object", result(consumedCapacity=[1]), (RESULT, "consumedCapacity", "list", "object")),
 )
