@@ -50,7 +50,7 @@ def stand_in(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def t4(tmp_path: Path, native: Path) -> Node:
-    """A node with one GPU of 15360 MiB. A CUDA context takes 300 MiB."""
+    """A node with one GPU of 15360 MiB, of which the driver reserves 448. A CUDA context takes 300 MiB."""
     return build_node(tmp_path / "node", fixture="t4x1", native=native)
 
 
@@ -95,9 +95,9 @@ def test_cuda_bindings_fills_the_share_and_is_rejected_on_each_route(t4: Node, s
 @pytest.mark.parametrize(
     ("defect", "allocated_mib"),
     [
-        ("proc-address-unhooked", [15060, 15060, 15060]),
-        ("async-unlimited", [7892, 15060, 7892]),
-        ("vmm-unlimited", [7892, 7892, 15060]),
+        ("proc-address-unhooked", [14612, 14612, 14612]),
+        ("async-unlimited", [7892, 14612, 7892]),
+        ("vmm-unlimited", [7892, 7892, 14612]),
     ],
 )
 def test_cuda_bindings_escapes_a_defective_library(t4: Node, stand_in: Path, defect: str, allocated_mib: list[int]) -> None:
