@@ -66,6 +66,17 @@ def test_no_share_is_offered_if_only_some_replicas_fit(mixed):
     ]
 
 
+@pytest.mark.parametrize(("cores", "fitting"), [(90, 1), (80, 2)])
+def test_each_share_of_a_replica_needs_a_gpu_of_its_own(mixed, cores, fitting):
+    mixed.add_share(1, gib=1, cores=cores)
+    mixed.plain_pod("other", "node-b", count=2)
+    mixed.deployment("", "", "", limits={GPU: "2"})
+
+    assert mixed.why("Deployment/web")[1:] == [
+        f"the pool has room for shares of only {fitting} of its 3 replicas, so shares would not help"
+    ]
+
+
 def test_no_share_is_offered_to_a_pod_that_selects_the_plugins_nodes(mixed):
     mixed.deployment("node-b", "node-b", "", nodeSelector={"pool": "plain"})
 

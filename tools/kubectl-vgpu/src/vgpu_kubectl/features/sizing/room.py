@@ -147,6 +147,16 @@ def count_fitting(free: Sequence[Size], size: Size) -> int:
     return sum(min(gpu.memory_bytes // size.memory_bytes, gpu.cores_percent // size.cores_percent) for gpu in free)
 
 
+def count_fitting_pods(free: Sequence[Size], size: Size, *, gpus: int) -> int:
+    """Returns how many pods fit on a node with these free amounts, if each has a share of `gpus` different GPUs."""
+    places = [count_fitting([gpu], size) for gpu in free]
+
+    def is_too_many(pods: int) -> bool:
+        return sum(min(count, pods) for count in places) < pods * gpus
+
+    return bisect_left(range(1, sum(places) + 1), True, key=is_too_many)
+
+
 def divide_among(free: Sequence[Size], replicas: int, wanted: Size) -> Size | None:
     """Returns the largest share of at most `wanted` of which GPUs with these free amounts hold one for each replica, if any."""
 

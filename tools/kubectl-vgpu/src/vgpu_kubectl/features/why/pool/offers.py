@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from vgpu_kube.pods.short_form import DEFAULT_CORES_PERCENT, GPU, MEMORY
 from vgpu_kube.scheduling.nodes import obstacle
 from vgpu_kubectl.features.sizing.peaks import floor_of
-from vgpu_kubectl.features.sizing.room import count_fitting
+from vgpu_kubectl.features.sizing.room import count_fitting_pods
 from vgpu_kubectl.features.sizing.sizes import Size
 from vgpu_kubectl.features.why.placement import NO_HOLDERS, Names, Placement, free_shares
 from vgpu_kubectl.features.why.snapshot import full_name
@@ -95,11 +95,9 @@ class _ShareOffers:
 
     def _count(self, memory_bytes: int, cores_percent: int = DEFAULT_CORES_PERCENT, gone: Names = NO_HOLDERS) -> int:
         """Returns how many replicas fit. Each has a share of a different GPU of one node for each `nvidia.com/gpu`."""
-        size, gpus, fitting = Size(memory_bytes, cores_percent), self._placement.resources[GPU], 0
-        for node, devices in self._pool.items():
-            free = [amount for amount in free_shares(node, devices, gone) if size.fits_in(amount)]
-            fitting += count_fitting(free, size) // gpus if len(free) >= gpus else 0
-        return fitting
+        size = Size(memory_bytes, cores_percent)
+        by_node = (free_shares(node, devices, gone) for node, devices in self._pool.items())
+        return sum(count_fitting_pods(free, size, gpus=self._placement.resources[GPU]) for free in by_node)
 
     def _of(self, size: int) -> str:
         return "" if self._floor_bytes is None else f" of {size // GIB}Gi"
