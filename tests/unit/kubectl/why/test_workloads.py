@@ -74,8 +74,11 @@ def test_json_has_the_keys_of_the_pod_and_its_name(tenant: Tenant) -> None:
     assert list(of_pod) == ["phase", "node", "fits", "fits_without", "reasons"]
 
 
-@pytest.mark.parametrize("kind", ["StatefulSet", "DaemonSet", "ReplicaSet", "Job"])
-def test_rejection_is_explained_without_a_pod(tenant: Tenant, kind: str) -> None:
+@pytest.mark.parametrize(
+    ("kind", "backoff"),
+    [("StatefulSet", "17 minutes"), ("DaemonSet", "17 minutes"), ("ReplicaSet", "17 minutes"), ("Job", "one minute")],
+)
+def test_rejection_is_explained_without_a_pod(tenant: Tenant, kind: str, backoff: str) -> None:
     workload = tenant.workload(kind, "x", 8)
     workload["status"] = {"desiredNumberScheduled": 1}
     tenant.warn(workload, "FailedCreate", REJECTED)
@@ -84,7 +87,10 @@ def test_rejection_is_explained_without_a_pod(tenant: Tenant, kind: str) -> None
         "pod": None,
         "phase": None,
         "node": None,
-        "reasons": [f"the API server rejects its pods: FailedCreate: {REJECTED}", Mentions(f"annotate {kind.lower()}/x")],
+        "reasons": [
+            f"the API server rejects its pods: FailedCreate: {REJECTED}",
+            Mentions(backoff, f"annotate {kind.lower()}/x"),
+        ],
     }
 
 

@@ -64,7 +64,8 @@ def retry(kind: str, document: Document, view: NamespaceView) -> str:
     metadata = document["metadata"]
     annotation = f"try={metadata.get('resourceVersion', 'again')}"
     command = _kubectl(document, "annotate", f"{kind.lower()}/{metadata['name']}", "--overwrite", annotation)
-    edit = "Kubernetes retries with a backoff of up to 17 minutes; to retry as soon as the cause is gone"
+    backoff = "one minute" if kind == "Job" else "17 minutes"
+    edit = f"Kubernetes retries with a backoff of up to {backoff}; to retry as soon as the cause is gone"
     return risks.format_with_risk(edit, "", with_flags(command, view.flags))
 
 
