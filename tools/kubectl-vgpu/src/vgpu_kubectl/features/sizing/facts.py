@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache, cached_property
-from itertools import chain
 
 from vgpu_kube import fields
 from vgpu_kube.budgets import Amount, GpuBudget
@@ -16,7 +15,7 @@ from vgpu_kube.pods import short_form
 from vgpu_kubectl.features.advice.budgets import ChargeCalculator, charged_claims, parse_budgets
 from vgpu_kubectl.features.advice.risks import Competitors, name_competitors
 from vgpu_kubectl.features.sizing.changes import Controller, LastingChange
-from vgpu_kubectl.features.sizing.peaks import Peak, has_init_on_gpu, measured_peak, usage_of
+from vgpu_kubectl.features.sizing.peaks import Peak, measured_peak, usage_of, with_init_containers
 from vgpu_kubectl.features.sizing.replicas import count_replicas
 from vgpu_kubectl.features.sizing.room import Allowance, GpuRoom, is_oversubscribed, read_room, with_usage
 from vgpu_kubectl.model.amounts import format_quantity, quantity
@@ -76,11 +75,13 @@ class Facts:
 
         def peak(pod: Document, part: DeviceUsage) -> Peak:
             is_share = part.device.startswith("vgpu-")
-            seen = measured_peak(part, is_oversubscribed=is_share and self.is_oversubscribed(pod, gpu_number(part.device) or 0))
-            return replace(seen, is_complete=False) if has_init_on_gpu(pod) else seen
+            return measured_peak(part, is_oversubscribed=is_share and self.is_oversubscribed(pod, gpu_number(part.device) or 0))
 
-        by_pod = ([peak(pod, part) for part in usage_of(nodes, pod, container).values()] or [Peak()] for pod in pods)
-        return list(chain.from_iterable(by_pod))
+        peaks: list[Peak] = []
+        for pod in pods:
+            measured = [peak(pod, part) for part in usage_of(nodes, pod, container).values()]
+            peaks += with_init_containers(pod, measured or [Peak()])
+        return peaks
 
     def complete(self, pod: Document, change: LastingChange) -> LastingChange:
         """Adds the user's kubectl flags to the command of a change, and the waiting pods to its risk."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import astuple, dataclass
+from dataclasses import astuple, dataclass, replace
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
@@ -35,6 +35,11 @@ def has_init_on_gpu(pod: Document) -> bool:
     specs = (spec for spec in pod["spec"].get("initContainers") or () if spec.get("restartPolicy") != "Always")
     resources = (fields.mapping(spec, "resources") for spec in specs)
     return any(used.get("claims") or GPU in fields.mapping(used, "limits") for used in resources)
+
+
+def with_init_containers(pod: Document, peaks: Iterable[Peak]) -> list[Peak]:
+    """Returns the peaks of a container of this pod. They are incomplete if an init container has a GPU."""
+    return [replace(peak, is_complete=False) if has_init_on_gpu(pod) else peak for peak in peaks]
 
 
 def measured_peak(use: DeviceUsage | None, *, is_oversubscribed: bool) -> Peak:

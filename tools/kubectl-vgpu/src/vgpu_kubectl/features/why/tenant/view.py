@@ -18,7 +18,7 @@ from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.features.advice import risks
 from vgpu_kubectl.features.sizing import replicas
 from vgpu_kubectl.features.sizing.changes import Controller, LastingChange, is_running
-from vgpu_kubectl.features.sizing.peaks import Peak, has_init_on_gpu
+from vgpu_kubectl.features.sizing.peaks import Peak, with_init_containers
 from vgpu_kubectl.features.why.snapshot import Snapshot, precedes, read_pod
 from vgpu_kubectl.model.amounts import quantity
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
@@ -61,8 +61,8 @@ class NamespaceView:
 
     def peaks_of(self, pod: Document, container: str) -> Sequence[Peak]:
         """Returns the container's peaks in the pod's running replicas. They do not cover an init container that it adds."""
-        peaks = self.read_peaks(running, container) if (running := self.running_replicas(pod)) else []
-        return [replace(peak, is_complete=False) for peak in peaks] if has_init_on_gpu(pod) else peaks
+        running = self.running_replicas(pod)
+        return with_init_containers(pod, self.read_peaks(running, container) if running else ())
 
     def format_change(self, pod: Document, change: LastingChange) -> str:
         """Returns the edit, its risk with the pods that wait, and its command for the user's cluster."""
