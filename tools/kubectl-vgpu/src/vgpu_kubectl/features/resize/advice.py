@@ -33,6 +33,9 @@ class Growth:
     command: str = ""
     edit: LastingChange | None = None
 
+    def with_clause(self, clause: str) -> Growth:
+        return replace(self, clauses=[*self.clauses, clause])
+
 
 @dataclass(frozen=True, slots=True)
 class Adviser:
@@ -80,7 +83,7 @@ class Adviser:
         """Adds the edit if a new pod can have enough. It replaces all replicas, so it takes from none."""
         sizes = (other.limit.memory_bytes for _, other in self.replicas.shares_of(self.target.container))
         if (held_bytes := max(sizes, default=0)) > least_bytes:
-            growth.clauses.append(f"another replica holds {format_quantity(held_bytes)}, and must not get less")
+            growth = growth.with_clause(f"another replica holds {format_quantity(held_bytes)}, and must not get less")
             least_bytes = held_bytes
         released_bytes = share.limit.memory_bytes if is_running(self.target.pod) else 0
         most_bytes: float = room.free.memory_bytes + released_bytes if room else 0
@@ -90,7 +93,7 @@ class Adviser:
             return growth
         if most_bytes < least_bytes:
             most_bytes, clause = self._room_elsewhere(room)
-            growth.clauses.append(clause)
+            growth = growth.with_clause(clause)
         if (memory_bytes := int(min(most_bytes, allowed_bytes, max(growth.size.memory_bytes, least_bytes)))) < least_bytes:
             return growth
         size = replace(growth.size, memory_bytes=memory_bytes)

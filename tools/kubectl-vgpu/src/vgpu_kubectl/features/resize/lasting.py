@@ -50,7 +50,8 @@ def explain_change(api: Api, target: Target, wanted: RequestedTotals) -> str:
     """Explains the edit that gives new pods totals that no resize can reach. It names no size below the replicas' peaks."""
     replicas = lookup.find_replicas(api, target.pod)
     shares, subject = replicas.shares_of(target.container), replicas.controller or f"pod {target.name}"
-    floor = floor_of(Facts(api, api.namespace).peaks([replica.pod for replica, _ in shares], target.container))
+    facts = Facts(api, api.namespace)
+    floor = floor_of(facts.peaks([replica.pod for replica, _ in shares], target.container))
     held = reduce(Size.or_more, (edits.usable(share) for _, share in shares), ZERO)
     lowered = changed_totals(held, least([held, wanted.applied_to(held)]))
     if not is_measured(floor, lowered):
@@ -59,7 +60,7 @@ def explain_change(api: Api, target: Target, wanted: RequestedTotals) -> str:
     if totals == UNCHANGED:
         return f"the peak usage of {subject}, with its margin, allows no smaller size"
     lead = "to get this size" if totals == wanted else f"the peak usage of {subject} needs `{totals}`; to get that size"
-    return f"{lead} with a new pod, {_explain_edit(api, target, replicas, totals)}"
+    return f"{lead} with a new pod, {_explain_edit(facts, target, replicas, totals)}"
 
 
 def _explain_keeping(api: Api, target: Target, replicas: Replicas, totals: RequestedTotals) -> str:
@@ -71,7 +72,7 @@ def _explain_keeping(api: Api, target: Target, replicas: Replicas, totals: Reque
     if larger := [replica.name for replica, held in others if not held.limit.fits_in(totals.applied_to(held.limit))]:
         return f"this size in its manifest would take from the replicas that hold more: {listed(larger)}"
     if not others:
-        return f"to keep this size, {_explain_edit(api, target, replicas, totals)}"
+        return f"to keep this size, {_explain_edit(Facts(api, api.namespace), target, replicas, totals)}"
     commands = [resize_command(replica, held, totals.applied_to(held.limit)) for replica, held in others]
     if not all(commands):
         return "keep its manifest as it is, because other replicas cannot be resized to this size"
@@ -87,9 +88,9 @@ def _raised(amount: int | None, held: int, floor: int) -> int | None:
     return max(amount, floor) if floor < held else None
 
 
-def _explain_edit(api: Api, target: Target, replicas: Replicas, totals: RequestedTotals) -> str:
+def _explain_edit(facts: Facts, target: Target, replicas: Replicas, totals: RequestedTotals) -> str:
     """Formats the edit. Its command or its risk has a line of its own."""
-    change = Adviser(Facts(api, api.namespace), replicas, target).edit(totals)
+    change = Adviser(facts, replicas, target).edit(totals)
     if change.command:
         return f"{change.edit}:\n    {change.command}"
     return f"{change.edit}\n  risk: {change.risk}" if change.risk else change.edit
