@@ -201,15 +201,17 @@ class ControlPlane:
     async def _report_faults(self) -> None:
         reported: Faults[Reason] = Faults()
         while True:
+            is_awaited = bool(self.limits_fault) and self._awaits_library()
             faults = {
                 Reason.SLICES_REFUSED: self._publisher.fault,
                 Reason.OTHER_STACK: self._offer.fault,
-                Reason.LIMITS_NOT_KEPT: _AWAITING_LIBRARY if self.limits_fault and self._awaits_library() else self.limits_fault,
+                Reason.LIMITS_NOT_KEPT: _AWAITING_LIBRARY if is_awaited else self.limits_fault,
                 Reason.DYNAMIC_MIG_UNAVAILABLE: self._offer.mig_fault.reason,
                 Reason.CONFIGURATION_REJECTED: self._pool.fault if self._pool else None,
             }
             for reason, fault in reported.replace({reason: fault for reason, fault in faults.items() if fault}).items():
-                self.recorder.node(reason, fault, Severity.NORMAL if fault == _AWAITING_LIBRARY else Severity.WARNING)
+                is_expected = is_awaited and reason is Reason.LIMITS_NOT_KEPT
+                self.recorder.node(reason, fault, Severity.NORMAL if is_expected else Severity.WARNING)
             await asyncio.sleep(_POLL_S)
 
     async def _follow_mig_manager(self) -> None:
