@@ -198,6 +198,9 @@ def control_plane(clusters: dict[str, SharedCluster], containerd_program: Path) 
     """The same without a node: it has the API server, the controllers and the scheduler."""
     running = clusters["control_plane"].use(partial(_start_control_plane, containerd_program))
     yield running
+    # They would compete for the next module's GPUs.
+    for pod in running.api.get("/api/v1/pods?fieldSelector=spec.nodeName%3D")["items"]:
+        running.api.delete(f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}", grace_s=0)
     account.uninstall(running)
 
 

@@ -214,9 +214,6 @@ def test_only_claims_that_request_them_get_driver_limits_or_memory_only_shares(o
 
 
 def test_rolling_update_continues_after_the_advice(oracle: _Oracle) -> None:
-    # Pending pods that other modules have left would compete for the GPU, and `why` would then offer no strategy.
-    for pod in oracle.api.get("/api/v1/pods?fieldSelector=spec.nodeName%3D")["items"]:
-        oracle.api.delete(f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}", grace_s=0)
     node = {"metadata": {"name": f"{_NAME}-rollout"}, "status": {"capacity": {"pods": "10"}}}
     oracle.add_node(node, lambda made: published(f"{_NAME}-rollout", l4(0), l4(1), uid=made["metadata"]["uid"]))
     large = claim_for(share(20, 10))
