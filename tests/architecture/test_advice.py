@@ -30,7 +30,7 @@ def test_commands_of_the_plugin_with_flags_have_their_required_arguments() -> No
 
 
 def test_each_command_in_a_message_has_a_shape() -> None:
-    """A command without arguments is only mentioned. test_safe_advice.py checks those that are built from parts."""
+    """A command without arguments is only mentioned. `Card.advise` checks those that are built from parts."""
     texts = (message.text for message in advice.messages() if message.origin.startswith("vgpu_kubectl"))
     commands = {command for text in texts for command in re.findall(r"`(kubectl (?:vgpu \w+|(?!vgpu)\w+) [^`]+)`", text)}
 

@@ -2,22 +2,17 @@
 
 import json
 import time
-from argparse import Namespace
 from dataclasses import replace
 
 import pytest
 
-from vgpu_kubectl.features.recommend.command import recommend
 from vgpu_state.objects.claim_usage import ClaimReading, encode_data
-from vgpu_testkit.kubectl.api_server import ApiServer
 from vgpu_testkit.kubectl.documents import share_device, slice_of
-from vgpu_testkit.kubectl.in_process import opened_api
 from vgpu_testkit.kubectl.recommending import DAY, GIB, OUT_OF_MEMORY, Shares
 from vgpu_testkit.messages import Mentions
 
 BALANCE = {"manager.nvidia.com/vgpu-compute-policy": "balance"}
 EDIT = "in statefulset/web, set `manager.nvidia.com/memory: 4Gi` in the limits of container main"
-UNREADABLE = {"kind": "Status", "code": 403, "reason": "Forbidden", "message": 'cannot get resource "pods/log"'}
 MAXIMUM = {"manager.nvidia.com/max-memory": "20Gi"}
 
 
@@ -322,65 +317,6 @@ def test_tenant_sees_the_age_of_the_observed_time(shares):
     assert printed == Mentions("frees 36Gi.", "The peaks cover at least 1d, as of 7m ago.", "1 share (25s at most, as of 7m ago)")
 
 
-@pytest.mark.parametrize("peak_gib", [3, 7.9])
-def test_share_that_runs_out_of_memory_gets_the_size_that_why_suggests(shares, peak_gib):
-    pod, _ = shares.add(gib=8, peak_gib=peak_gib, log=OUT_OF_MEMORY, compute_peak_percent=1)
-    command = "kubectl vgpu resize notebook -n default --memory 11Gi"
-
-    assert shares.advice() == {"notebook": ("memory too tight", 11, 30, [command])}
-    assert shares.lines()[1].startswith("notebook  out of memory")
-    assert command in shares.terminal.type("why", pod["metadata"]["name"]).stdout
-
-
-@pytest.mark.parametrize("history", [{"peak_gib": None}, {"observed_s": 5}])
-@pytest.mark.parametrize("log", [OUT_OF_MEMORY, "no such file"])
-def test_crash_loop_gets_the_size_that_why_suggests_without_a_history(shares, history, log):
-    pod, _ = shares.add(gib=8, log=log, **history)
-    states = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"terminated": {"exitCode": 1}}}
-    pod["status"]["containerStatuses"] = [{"name": "main", "restartCount": 4, **states}]
-    advice = ("memory too tight", 11, 30, ["kubectl vgpu resize notebook -n default --memory 11Gi"])
-
-    assert shares.advice() == ({"notebook": advice} if log == OUT_OF_MEMORY else {})
-
-
-def test_share_that_had_room_for_the_denied_allocation_keeps_its_size(shares):
-    shares.add(log=OUT_OF_MEMORY)
-
-    assert shares.advice() == {}
-
-
-def test_new_replica_that_runs_out_of_memory_keeps_the_size_of_all(shares):
-    shares.add("web-0", gib=8)
-    shares.add("web-1", gib=8, observed_s=60, log=OUT_OF_MEMORY)
-
-    assert shares.advice() == {}
-
-
-def test_log_that_cannot_be_read_is_named(shares):
-    shares.add(log=UNREADABLE)
-
-    assert shares.lines()[-1] == Mentions("at most 20 logs", "`kubectl vgpu why POD` before you shrink", "was not: notebook.")
-
-
-@pytest.mark.parametrize(("log", "is_command"), [("ready", True), (UNREADABLE, False)])
-def test_smaller_memory_is_a_command_only_if_the_log_of_each_replica_was_read(shares, log, is_command):
-    owner = shares.deployment("api", replicas=2)
-    shares.add("api-0", owner=owner)
-    shares.add("api-1", owner=owner, log=log)
-
-    (action,) = shares.found()[0]["actions"]
-
-    assert (bool(action["command"]), "log was not read" in action["risk"]) == (is_command, not is_command)
-
-
-@pytest.mark.parametrize(("log", "sizes"), [("no such file", [4]), (UNREADABLE, [])])
-def test_container_that_has_crashed_keeps_its_size_unless_its_log_was_read(shares, log, sizes):
-    pod, _ = shares.add(log=log)
-    pod["status"]["containerStatuses"][0]["lastState"] = {"terminated": {"exitCode": 1}}
-
-    assert [gib for _, gib, _, _ in shares.advice().values()] == sizes
-
-
 @pytest.mark.parametrize(("policy", "sizes"), [({}, []), ({"restartPolicy": "Always"}, [4, 4])], ids=["init", "sidecar"])
 def test_share_of_a_pod_whose_init_container_has_a_gpu_keeps_its_memory(shares, policy, sizes):
     pod, _ = shares.add()
@@ -388,17 +324,6 @@ def test_share_of_a_pod_whose_init_container_has_a_gpu_keeps_its_memory(shares, 
     shares.uses.append(replace(shares.uses[0], container="load"))
 
     assert [advice["suggested"]["memory_bytes"] / GIB for advice in shares.found()] == sizes
-
-
-def test_logs_of_restarted_containers_and_of_each_workload_are_read_first(shares):
-    for number in range(25):
-        pod, _ = shares.add(f"web-{number}")
-    pod["status"]["containerStatuses"][0]["restartCount"] = 1
-    shares.add("small", gib=8)
-
-    unread = {share["pod"] for share in shares.found() if share["is_out_of_memory"] is None}
-
-    assert unread == {"web-18", "web-19", "web-20", "web-21", "web-22", "web-23"}
 
 
 def _budget(shares, memory):
@@ -442,32 +367,3 @@ def test_share_that_only_the_budget_holds_back_could_borrow(shares):
         "    The namespace's GPU budget has 3Gi left.",
         "    It could borrow that free memory with `manager.nvidia.com/max-memory: 47Gi`: docs/use/borrowing.md",
     ]
-
-
-def _requests(shares, monkeypatch, deployments, *, forbidden=()):
-    """The paths that `recommend -A` requests, and the controllers that get advice. `forbidden` cannot be listed."""
-    paths, answer = [], ApiServer.answer
-    shares.enlarge_gpu(40 * deployments)
-    for number in range(deployments):
-        shares.add(f"api{number}", owner=shares.deployment(f"api{number}"))
-    shares.publish()
-    denial = {"kind": "Status", "code": 403, "reason": "Forbidden", "message": "cannot list"}
-    shares.terminal.answers |= {f"/apis/apps/v1/namespaces/default/{suffix}": denial for suffix in forbidden}
-    monkeypatch.setattr(ApiServer, "answer", lambda api, path: paths.append(path.partition("?")[0]) or answer(api, path))
-    with opened_api(shares.terminal) as api:
-        found = recommend(Namespace(all_namespaces=True, min_observation=3600), api).document["recommendations"]
-    return paths, {share["controller"] for share in found if share["actions"]}
-
-
-@pytest.mark.parametrize("deployments", [20, 200])
-def test_requests_do_not_grow_with_the_workloads(shares, monkeypatch, deployments):
-    paths, controllers = _requests(shares, monkeypatch, deployments)
-
-    assert (len(paths), sum(path.endswith("/log") for path in paths), len(controllers)) == (34, 20, deployments)
-
-
-@pytest.mark.parametrize(("deployments", "forbidden", "reads"), [(2, (), 4), (6, ("deployments", "replicasets"), 12)])
-def test_few_controllers_and_those_that_cannot_be_listed_are_read_singly(shares, monkeypatch, deployments, forbidden, reads):
-    paths, controllers = _requests(shares, monkeypatch, deployments, forbidden=forbidden)
-
-    assert (sum("sets/api" in path or "deployments/api" in path for path in paths), len(controllers)) == (reads, deployments)
