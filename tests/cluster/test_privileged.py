@@ -1,10 +1,7 @@
 """An administrator follows the advice for a privileged container with a share, on a node with one GPU."""
 
-from functools import partial
-
 import pytest
 
-from vgpu_simulator.cluster.vgpu import gpu_host
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
@@ -24,9 +21,8 @@ SETTING = "dra-plugin's --allow-privileged and webhook's --allow-privileged"
 
 
 @pytest.fixture
-def workloads(cluster, native, monkeypatch):
-    monkeypatch.setattr(gpu_host, "build_node", partial(gpu_host.build_node, fixture="t4x1"))
-    with releases.uninstalled_node(cluster, native) as namespace:
+def workloads(cluster, native):
+    with releases.uninstalled_node(cluster, native, fixture="t4x1") as namespace:
         values = "--set=platform=generic,sharesOnly=true,webhook.replicas=1"
         Release(cluster).helm("install", CHART, "--create-namespace", "--wait", values, releases.SIMULATED_NODE)
         yield namespace

@@ -62,9 +62,9 @@ class Release:
 
 
 @contextmanager
-def uninstalled_node(cluster: Cluster, native: Path) -> Iterator[Namespace]:
+def uninstalled_node(cluster: Cluster, native: Path, *, fixture: str = "h100x8") -> Iterator[Namespace]:
     """The default namespace, on a labelled GPU node without the driver. The release is removed afterwards."""
-    with deployment.gpu_node(cluster, native) as node, labelled_node(cluster):
+    with deployment.gpu_node(cluster, native, fixture=fixture) as node, labelled_node(cluster):
         vgpu_node.import_demo_image(cluster.containerd, native, node.root / "image.tar")
         namespace = Namespace(vgpu=VgpuCluster(cluster=cluster, stack=pod_stack(cluster, node)))
         try:
