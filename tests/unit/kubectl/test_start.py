@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import shutil
 import subprocess
 import sys
@@ -86,7 +87,7 @@ def test_concurrent_first_starts_all_run_unpacked(program: Path, tmp_path: Path)
     assert source.startswith(f"{tmp_path}/.cache/kubectl-vgpu/")
 
 
-_AS_PYTHON_3_10 = """#!{python}
+_AS_PYTHON_3_10 = """
 import runpy, sys
 sys.version_info, sys.version = (3, 10, 12), "3.10.12 (main)"
 del sys.argv[0]
@@ -94,10 +95,15 @@ runpy.run_path(sys.argv[0], run_name="__main__")
 """
 
 
+def _install_python(path: Path, *options: str) -> None:
+    """Writes a script that runs this Python. A shebang line cannot name a path with spaces."""
+    path.write_text(f'#!/bin/sh\nexec {shlex.join([sys.executable, *options])} "$@"\n')
+    path.chmod(0o755)
+
+
 def _start_on_old_python(program: Path, folder: Path, *also_old: str) -> subprocess.CompletedProcess[str]:
     for name in ("python3", *also_old):
-        (folder / name).write_text(_AS_PYTHON_3_10.format(python=sys.executable))
-        (folder / name).chmod(0o755)
+        _install_python(folder / name, "-c", _AS_PYTHON_3_10)
     command = [folder / "python3", program, "why", "--help"]
     return subprocess.run(command, env={"HOME": str(folder), "PATH": str(folder)}, capture_output=True, text=True, check=False)
 
@@ -105,8 +111,7 @@ def _start_on_old_python(program: Path, folder: Path, *also_old: str) -> subproc
 def test_newer_python_beside_an_old_python3_is_used_and_preferably_that_of_the_build(program: Path, tmp_path: Path) -> None:
     (tmp_path / "packages/cel.cpython-312-x86_64-linux-gnu.so").touch()
     zipapp.create_archive(tmp_path / "packages", program)
-    (tmp_path / "python3.12").write_text(f'#!/bin/sh\nexec {sys.executable} "$@"\n')
-    (tmp_path / "python3.12").chmod(0o755)
+    _install_python(tmp_path / "python3.12")
 
     done = _start_on_old_python(program, tmp_path, "python3.11")
 
