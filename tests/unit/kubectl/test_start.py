@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 import vgpu_kubectl
+from vgpu_testkit.host.scripts import python_header
 
 _TOOL = Path(__file__).parents[3] / "tools/kubectl-vgpu"
 
@@ -95,15 +96,10 @@ runpy.run_path(sys.argv[0], run_name="__main__")
 """
 
 
-def _install_python(path: Path, *options: str) -> None:
-    """Writes a script that runs this Python. A shebang line cannot name a path with spaces."""
-    path.write_text(f'#!/bin/sh\nexec {shlex.join([sys.executable, *options])} "$@"\n')
-    path.chmod(0o755)
-
-
 def _start_on_old_python(program: Path, folder: Path, *also_old: str) -> subprocess.CompletedProcess[str]:
     for name in ("python3", *also_old):
-        _install_python(folder / name, "-c", _AS_PYTHON_3_10)
+        (folder / name).write_text(python_header() + _AS_PYTHON_3_10)
+        (folder / name).chmod(0o755)
     command = [folder / "python3", program, "why", "--help"]
     return subprocess.run(command, env={"HOME": str(folder), "PATH": str(folder)}, capture_output=True, text=True, check=False)
 
@@ -111,7 +107,8 @@ def _start_on_old_python(program: Path, folder: Path, *also_old: str) -> subproc
 def test_newer_python_beside_an_old_python3_is_used_and_preferably_that_of_the_build(program: Path, tmp_path: Path) -> None:
     (tmp_path / "packages/cel.cpython-312-x86_64-linux-gnu.so").touch()
     zipapp.create_archive(tmp_path / "packages", program)
-    _install_python(tmp_path / "python3.12")
+    (tmp_path / "python3.12").write_text(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} "$@"\n')
+    (tmp_path / "python3.12").chmod(0o755)
 
     done = _start_on_old_python(program, tmp_path, "python3.11")
 
