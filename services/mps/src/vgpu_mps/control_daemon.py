@@ -9,6 +9,7 @@ Clients can change the pipe directory. So a process counts as the daemon only if
 
 from __future__ import annotations
 
+import glob
 import os
 from collections.abc import Callable
 from contextlib import suppress
@@ -235,4 +236,4 @@ class ControlDaemon:
 
 def recorded_resources(root: Path) -> set[str]:
     """The resources and claims that have a daemon, or had one that was not shut down cleanly."""
-    return {str(record.parent.relative_to(root)) for record in root.glob("*/*/daemon.json")}
+    return {os.path.dirname(record) for record in glob.glob("*/*/daemon.json", root_dir=root, include_hidden=True)}

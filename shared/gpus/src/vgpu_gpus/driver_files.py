@@ -8,6 +8,7 @@ Source: nvidia-container-toolkit, pkg/nvcdi.
 
 from __future__ import annotations
 
+import glob
 import os
 import platform
 import re
@@ -141,8 +142,8 @@ def unlinked_nodes(dev_root: Path) -> tuple[str, ...]:
     """
     if (dev_root.parent / "usr").is_dir() and dev_root != Path("/dev") and not (dev_root / "char").is_dir():
         return ()  # the /dev of a driver container: the links are in the host's /dev, which this process does not see
-    nodes = [*dev_root.glob("nvidia*"), *dev_root.glob("nvidia-caps/*")]
-    return tuple(sorted(str(node.relative_to(dev_root)) for node in nodes if _lacks_link(node, dev_root)))
+    names = glob.glob("nvidia*", root_dir=dev_root) + glob.glob("nvidia-caps/*", root_dir=dev_root)
+    return tuple(sorted(name for name in names if _lacks_link(dev_root / name, dev_root)))
 
 
 def _lacks_link(node: Path, dev_root: Path) -> bool:

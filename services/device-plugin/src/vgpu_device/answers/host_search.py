@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
@@ -67,8 +68,8 @@ def find_host_files(inventory: Inventory, settings: Settings, paths: NodePaths, 
 
 
 def _nodes(paths: NodePaths, patterns: Iterable[str]) -> tuple[DeviceNode, ...]:
-    matches = (path for pattern in patterns for path in sorted(paths.dev_root.glob(pattern)))
-    return tuple(paths.device_node(str(path.relative_to(paths.dev_root))) for path in matches)
+    names = (name for pattern in patterns for name in sorted(glob.glob(pattern, root_dir=paths.dev_root)))
+    return tuple(paths.device_node(name) for name in names if (paths.dev_root / name).exists())
 
 
 def _mounts(paths: NodePaths, names: Iterable[str]) -> tuple[Mount, ...]:

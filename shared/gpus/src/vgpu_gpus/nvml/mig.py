@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import math
 from collections import Counter
 from collections.abc import Mapping
@@ -131,7 +132,7 @@ def list_mig_devices(handle: Any, *, kinds: Mapping[int, int], gpu_memory_bytes:
 
 def _count(instances: Path) -> int:
     """How many compute instances the kernel driver has."""
-    return sum(1 for _ in instances.glob("gi*/ci*"))
+    return len(glob.glob("gi*/ci*", root_dir=instances))
 
 
 def _profiles_by_id(handle: Any) -> dict[int, int]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import re
 from pathlib import Path
 
@@ -35,7 +36,7 @@ def numa_node(device: str, *, sys_root: Path) -> int | None:
 
 def driven_gpus(*, sys_root: Path) -> frozenset[str]:
     """Returns the PCI addresses of the GPUs that are bound to the NVIDIA driver, even those that it still initializes."""
-    return frozenset(path.name for path in (sys_root / "bus/pci/drivers/nvidia").glob("*:*:*.*"))
+    return frozenset(glob.glob("*:*:*.*", root_dir=sys_root / "bus/pci/drivers/nvidia"))
 
 
 def driver_load(*, sys_root: Path) -> int | None:
