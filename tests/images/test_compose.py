@@ -36,7 +36,9 @@ class Composed(Daemon):
         await until(answers, f"{self.name} is ready", timeout_s=timeout_s)
 
     def kill(self) -> None:
-        os.kill(int(self.state("Pid")), signal.SIGKILL)
+        pid = int(self.state("Pid"))
+        assert pid != 0, f"{self.name} is not running"
+        os.kill(pid, signal.SIGKILL)
 
 
 class Compose:

@@ -46,7 +46,7 @@ def container_processes(name: str, container_id: str) -> list[int]:
     ]
     with suppress(OSError, StopIteration):
         file = next(found for pattern in patterns for found in cgroup_trees.find(pattern))
-        return [int(pid) for pid in file.read_text().split()]
+        return cgroup_trees.read_pids(file)
     return []
 
 

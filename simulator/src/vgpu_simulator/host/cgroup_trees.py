@@ -36,9 +36,14 @@ def find(pattern: str) -> list[Path]:
     return [root / found for root in roots() for found in glob.iglob(pattern, root_dir=root, recursive=True)]
 
 
+def read_pids(file: Path) -> list[int]:
+    """Reads a `cgroup.procs`, without PID 0: that is a process outside our PID namespace, but to `kill` our own group."""
+    return [pid for pid in map(int, file.read_text().split()) if pid != 0]
+
+
 def processes(cgroup: str) -> list[int]:
     """Returns the PIDs of a cgroup in ascending order, from the first tree that has it."""
-    return sorted(map(int, find(f"{cgroup.lstrip('/')}/cgroup.procs")[0].read_text().split()))
+    return sorted(read_pids(find(f"{cgroup.lstrip('/')}/cgroup.procs")[0]))
 
 
 def remove(cgroups: Iterable[Path], *, within_s: float) -> None:
@@ -61,9 +66,9 @@ def remove(cgroups: Iterable[Path], *, within_s: float) -> None:
 def _end_processes(cgroup: Path) -> None:
     for folder, _, _ in os.walk(cgroup):
         with contextlib.suppress(OSError):
-            for pid in Path(folder, "cgroup.procs").read_text().split():
+            for pid in read_pids(Path(folder, "cgroup.procs")):
                 with contextlib.suppress(ProcessLookupError):
-                    os.kill(int(pid), signal.SIGKILL)
+                    os.kill(pid, signal.SIGKILL)
 
 
 def _remove_tree(cgroup: Path) -> None:

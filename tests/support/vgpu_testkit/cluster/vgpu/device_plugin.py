@@ -87,7 +87,7 @@ class DeviceCluster:
         (status,) = pod["status"]["containerStatuses"]
         name = status["containerID"].removeprefix("containerd://")
         places = cgroup_trees.find(f"**/vgpu-cluster-{self.cluster.root.name}/**/{name}/cgroup.procs")
-        return int(places[0].read_text().split()[0])
+        return cgroup_trees.read_pids(places[0])[0]
 
     def service_pid(self) -> int:
         """The process of device-plugin itself. The first one starts another when it is killed."""
