@@ -181,7 +181,8 @@ def test_policy_lets_admission_add_only_a_hint_to_the_update_that_names_the_clai
 def test_pods_are_scheduled_while_the_leader_is_replaced_and_early_hints_then_return(site, replicas, stop):
     site.add_nodes("a")
     former = replicas.leader()
-    numbers = count(1 - former, 2)  # The Service sends no more reviews to a replica that is not ready.
+    standby = 1 - former
+    numbers = count(standby, 2)  # The Service sends no more reviews to a replica that is not ready.
 
     def place():
         pod = site.pod()
@@ -194,13 +195,13 @@ def test_pods_are_scheduled_while_the_leader_is_replaced_and_early_hints_then_re
     assert place() == "a"
     replicas.processes[former].send_signal(stop)
     try:
-        wait_until(lambda: place() == "a" and replicas.leader() != former, "the standby has taken over", timeout_s=TIMEOUT_S)
+        wait_until(lambda: place() == "a" and replicas.leader() == standby, "the standby has taken over", timeout_s=TIMEOUT_S)
     finally:
         replicas.processes[former].wait()
         replicas.start(former)
 
     _wait_for_early_hints(site.cluster)
-    assert replicas.leader() == 1 - former
+    assert replicas.leader() == standby
 
 
 def test_scheduler_follows_hints_to_the_best_fit_instead_of_the_most_pods(site):
