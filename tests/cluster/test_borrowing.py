@@ -42,8 +42,10 @@ def test_changing_limit_writes_nothing_and_raises_no_event(node: OneNode) -> Non
         for used_mib, left_mib in ((1024, 4803), (2048, 3779), (3072, 2755), (4096, 1731), (5120, 707)):
             assert llm.grow_to(used_mib) == used_mib
             wait_until(lambda left_mib=left_mib: _limit_mib(node, "photos") == left_mib, f"photos has a limit of {left_mib} MiB")
+        # The monitor samples usage at its own pace, so the limits can change before it has seen any.
+        wait_until(lambda: _our_writes(node)[earlier:], "the rising peak is written", timeout_s=60)
 
-    assert set(_our_writes(node)[earlier:]) == {f"resourceclaims/{llm_claim}"}  # its rising peak
+    assert set(_our_writes(node)[earlier:]) == {f"resourceclaims/{llm_claim}"}
     _assert_undisturbed(node)
 
 
