@@ -316,6 +316,30 @@ def test_time_of_a_login_does_not_count_towards_the_timeout(
         assert (is_waiting, response.result()[0]) == (True, 200)
 
 
+def test_failed_first_login_fails_later_requests_until_the_next_refresh(
+    gateway: Gateway, capfd: pytest.CaptureFixture[str]
+) -> None:
+    """A command sends its requests from several threads, and a slow thread can be later than the failure."""
+    os.mkfifo(credential := gateway.folder / "credential")
+    program = f"import os; os.write(2, b'Open this address'); print(open({str(credential)!r}).read() or os._exit(1))"
+    gateway.write_kubeconfig(plugin_user(program, "Never"))
+    token = {"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": {"token": "first"}}
+    with futures.ThreadPoolExecutor(1) as threads, gateway.open() as api:
+        wait_until(lambda: "Open this address" in capfd.readouterr().err, "the address is shown")
+        credential.write_text("")
+        with pytest.raises(ApiFailed, match="getting credentials"):
+            list(api.list_all("resourceslices"))
+
+        with pytest.raises(ApiFailed, match="getting credentials"):
+            threads.submit(api.ask, "/api/v1/nodes").result(PATIENCE_S)
+
+        api.start_refresh()
+        response = threads.submit(api.ask, "/api/v1/nodes")
+        is_waiting = bool(futures.wait([response], timeout=0.5).not_done)
+        credential.write_text(json.dumps(token))
+        assert (is_waiting, response.result()[0]) == (True, 200)
+
+
 def test_watch_recovers_after_a_new_login_and_keeps_its_cluster(gateway: Gateway) -> None:
     gateway.write_kubeconfig({"token": "first"})
     with run_in_terminal(gateway, "top", "--watch") as session:

@@ -137,9 +137,11 @@ class Api:
 
     def start_refresh(self) -> None:
         """Discards the cached data that no watch keeps current. Switches to new credentials if the old ones have failed."""
-        if self._http.unauthorized.is_set() and isinstance(self._http.route, RenewableProxy):
-            self._http.unauthorized.clear()
-            self._http.route.renew()
+        if isinstance(self._http.route, RenewableProxy):
+            self._http.route.allow_retry()
+            if self._http.unauthorized.is_set():
+                self._http.unauthorized.clear()
+                self._http.route.renew()
         if self._dra.done() and self._dra.exception():
             self._dra = self._threads.submit(self._dra_version)
         if self._watches and self._responses is not None:

@@ -66,6 +66,10 @@ class RenewableProxy:
             self._login, self._running = login, running
             replaced.close()
 
+    def allow_retry(self) -> None:
+        """Lets later requests wait for the credential plugin again, after it has failed."""
+        self._login_state.allow_retry()
+
     def close(self) -> None:
         self._running.close()
 
@@ -92,7 +96,7 @@ class _LoginAwareConnection(UnixConnection):
             self._login.check_request(sent_s=sent_s, timeout_s=self._timeout_s)
         response = super().getresponse()
         if response.status not in _PROXY_FAILURES:
-            self._login.finish()
+            self._login.succeed()
         elif self._login.is_pending:
             self._login.fail(str(response_error(response.status, response.peek())))
         return response

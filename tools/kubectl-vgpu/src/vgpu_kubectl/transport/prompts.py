@@ -8,6 +8,7 @@ Source: client-go, plugin/pkg/client/auth/exec/exec.go.
 
 from __future__ import annotations
 
+import math
 import os
 import signal
 import subprocess
@@ -26,6 +27,7 @@ class LoginState:
 
     def __init__(self) -> None:
         self.is_pending = False
+        self._has_succeeded = False
         self._finished_s = 0.0
         self._failed_s, self._failure = 0.0, ""
 
@@ -36,9 +38,23 @@ class LoginState:
         if self.is_pending:
             self._finished_s, self.is_pending = time.monotonic(), False
 
+    def succeed(self) -> None:
+        """Records that the API server has responded, so kubectl has credentials."""
+        self._has_succeeded = True
+        self.allow_retry()
+        self.finish()
+
     def fail(self, message: str) -> None:
-        """Fails the requests that wait for this login. Otherwise kubectl would prompt once more for each of them."""
-        self._failure, self._failed_s = message, time.monotonic()
+        """Fails the requests that wait for this login. Otherwise kubectl would prompt once more for each of them.
+
+        A failed first login also fails later requests, until `allow_retry`, because a thread may not have sent its request yet.
+        After a successful one, a command may have objects to delete, so its later requests try again.
+        """
+        self._failure, self._failed_s = message, time.monotonic() if self._has_succeeded else math.inf
+
+    def allow_retry(self) -> None:
+        """Lets the requests that are sent from now on wait for another login."""
+        self._failed_s = min(self._failed_s, time.monotonic())
 
     def check_request(self, *, sent_s: float, timeout_s: float) -> None:
         """Returns if a request may keep waiting for its response. `sent_s` is the monotonic time at which it was sent.
