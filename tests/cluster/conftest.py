@@ -17,8 +17,8 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from collections.abc import Callable, Generator, Iterator
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -27,7 +27,7 @@ import pytest
 
 from vgpu_simulator.cluster.kubernetes import CONTAINERD, Cluster
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE
-from vgpu_simulator.cluster.vgpu.rollout import ensure_image_store
+from vgpu_simulator.cluster.vgpu.rollout import KubectlFailed, ensure_image_store, kubectl
 from vgpu_simulator.containerd.daemon import find_containerds
 from vgpu_simulator.crio.daemon import find_crio
 from vgpu_testkit.cluster.gpu_setup import deployed_with_gpu_setup
@@ -83,6 +83,8 @@ _KUBELET = {
     "nodeStatusReportFrequency": "5m",
 }
 
+_SHOWN_LINES = 60
+
 
 @pytest.hookimpl(tryfirst=True)  # before pytest-xdist reads the groups
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -95,6 +97,18 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.xdist_group(_GROUP_OF.get(item.path.stem, item.path.stem)))
     places = {_HERE / f"{module}.py": place for place, module in enumerate(_GROUP_OF)}
     items.sort(key=lambda item: places.get(item.path, len(places)))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Adds the cluster's pods and its last Events to the report of a failed test, because a timeout names no cause."""
+    report = yield
+    if report.when == "call" and report.failed and isinstance(cluster := item.funcargs.get("cluster"), Cluster):
+        with suppress(KubectlFailed):  # the test may have stopped the API server
+            for title, command in (("Pods", ("get", "pods", "--output=wide")), ("Events", ("events",))):
+                lines = kubectl(cluster, *command, "--all-namespaces", "--request-timeout=10s").splitlines()
+                report.sections.append((title, "\n".join(lines[-_SHOWN_LINES:])))
+    return report
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
