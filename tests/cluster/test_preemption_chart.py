@@ -82,8 +82,11 @@ def _wait_preempting(cluster, name):
 @pytest.mark.timeout(900)
 def test_inference_displaces_the_notebooks_that_it_must_and_removal_leaves_no_taint(cluster):
     kubectl(cluster, "label", "namespace", "default", "manager.nvidia.com/gpu-memory-budget=200Gi")
-    _apply(cluster, *NOTEBOOKS)
-    kubectl(cluster, "rollout", "status", "deployment/notebooks", "--timeout=180s")
+    # The share that fills the GPU starts alone, because the scheduler can count a share twice while it binds that pod.
+    (notebooks,) = NOTEBOOKS
+    for deployment in ({**notebooks, "spec": {**notebooks["spec"], "replicas": 2}}, notebooks):
+        _apply(cluster, deployment)
+        kubectl(cluster, "rollout", "status", "deployment/notebooks", "--timeout=180s")
     before = _notebooks(cluster)
 
     _apply(cluster, *INFERENCE)
@@ -97,8 +100,9 @@ def test_inference_displaces_the_notebooks_that_it_must_and_removal_leaves_no_ta
 
     kubectl(cluster, "delete", "deployment/notebooks", "pod/inference", "--grace-period=1")
     share, slow = {"manager.nvidia.com/memory": "30Gi"}, {"priorityClassName": None, "terminationGracePeriodSeconds": 600}
-    _apply(cluster, *(_named(INFERENCE[1], name, share, **slow) for name in ("slow-1", "slow-2")))
-    kubectl(cluster, "wait", "pod/slow-1", "pod/slow-2", "--for=condition=Ready", "--timeout=180s")
+    for name in ("slow-1", "slow-2"):
+        _apply(cluster, _named(INFERENCE[1], name, share, **slow))
+        kubectl(cluster, "wait", f"pod/{name}", "--for=condition=Ready", "--timeout=180s")
     _apply(cluster, _named(INFERENCE[1], "second", share))
     _wait_preempting(cluster, "second")
     assert "held for it, until the pods that it preempts" in " ".join(kubectl_vgpu(cluster, "why", "second").split())

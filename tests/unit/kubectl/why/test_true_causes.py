@@ -372,3 +372,20 @@ def test_ui_points_to_why_if_the_cause_may_be_in_a_log(tenant):
     pod["status"]["initContainerStatuses"] = [{"name": "warm-up", "state": {"terminated": {"exitCode": 1}}}]
 
     assert cause_in_ui(tenant, "new") == Mentions("container warm-up has failed", "`kubectl vgpu why`", "its log")
+
+
+@pytest.mark.parametrize(
+    ("gib", "message", "first"),
+    [
+        (24, NO_ROOM, Mentions("it fits now", "within six minutes", "recreate the pod")),
+        (24, "", "nothing is known to block it; if it stays Pending, check that kube-scheduler is running"),
+        (200, NO_ROOM, Mentions("needs 200Gi")),
+    ],
+)
+def test_pod_that_fits_is_told_when_the_scheduler_retries_it(tenant, gib, message, first):
+    as_administrator(tenant, published("node-a", h100(0)))
+    pod = tenant.pending("notebook", gib, message)
+    if not message:
+        pod["status"]["conditions"] = []
+
+    assert tenant.why("notebook")[0] == first

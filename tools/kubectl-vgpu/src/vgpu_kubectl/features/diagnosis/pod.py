@@ -31,12 +31,14 @@ from vgpu_kubectl.features.why.reading import find_snapshot
 from vgpu_kubectl.features.why.reports import container_errors, quote, scheduling_warnings
 from vgpu_kubectl.features.why.snapshot import full_name
 from vgpu_kubectl.features.why.tenant.annotations import explain_size_annotations
+from vgpu_kubectl.features.why.tenant.scheduler_message import NO_ROOM
 from vgpu_kubectl.features.why.unknowns import without_permission_remark
 from vgpu_kubectl.model.events import (
     container_problems,
     explain_known_messages,
     explain_release,
     explain_stale_allocation,
+    scheduling_message,
 )
 from vgpu_kubectl.model.finished_pods import explain_blocked_claims
 from vgpu_kubectl.model.installed.remedies import adapt_remedies
@@ -184,6 +186,11 @@ def _not_scheduled(pod: Document, claims: Sequence[Document], missing: Sequence[
     reasons = [*missing, *blocked, *preemption.explain_hidden_hold(pod, snapshot, victims, api.now()), *verdict.reasons]
     reasons = without_permission_remark(preemption.with_preemption(reasons, pod, events, snapshot))
     reasons[2:2] = leaving  # only three reasons are printed
+    if verdict.fits and not reasons and NO_ROOM in scheduling_message(pod):  # it may have counted another share twice
+        reasons = [
+            "it fits now, although the scheduler found no room at its last attempt; "
+            "the scheduler retries within six minutes, or at once if you recreate the pod"
+        ]
     reasons += [*explain_known_messages(warnings), *map(quote, warnings)]
     return verdict, reasons or ["nothing is known to block it; if it stays Pending, check that kube-scheduler is running"]
 
