@@ -34,20 +34,13 @@ COMPONENTS = (
     "cgroup-mode compute-only-shares default-nvidia-runtime eager-claims gds gke-cos gpu-hotplug gpu-labels gpu-operator "
     "grafana k0s microk8s monitor-virtual-memory nvidia-device-classes old-dashboards privileged-device-plugin shared-loads "
     "simulated-gpus talos without-nri without-nvidia-runtime bottlerocket driver-memory-limits gpu-setup openshift startup-taint "
-    "node-hints stop-overruns karpenter preemption"
+    "node-hints stop-overruns karpenter preemption borrowing"
 )
-# What today's chart does differently, whatever the values are.
+# What today's chart does differently, whatever the values are. After a release, keep only what differs between any two versions.
 REPLACED = re.compile(
     "/labels/(helm.sh/chart|app.kubernetes.io/version)$"
     "|^/(Job/vgpu-label-namespace|Pod/vgpu-test)/metadata/name$"  # it ends in a hash of the spec
     "|/annotations/checksum/pod-template$"  # a hash that includes the version
-    "|^/ValidatingAdmissionPolicy/vgpu-manager-webhook-pods/spec/validations/"  # it also allows the annotation for retries
-    "|/(volumes/driver-vulkan|volumeMounts//host-icd/etc/vulkan)/"  # talos keeps them
-    # The dashboard and these rules know a borrower's maximum.
-    "|/data/gpus.json$"
-    '|^/PrometheusRule/.*"(VgpuMemoryFull|hami_vgpu_memory_limit_bytes|container_vgpu_device_(physical_)?memory_limit_in_bytes)"'
-    # The messages mention other webhooks, and an injected /etc/ld.so.preload is allowed.
-    "|^/ValidatingAdmissionPolicy/vgpu-manager-(nvidia-runtime/spec/validations|volumes/spec/(validations|variables/mounted))/"
 )
 # The values to start from, and those whose effect is compared.
 CASES: list[tuple[Object, Object]] = [

@@ -18,7 +18,7 @@ from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_state import __version__
 from vgpu_testkit.compatibility import commits, versions
 
-COMMIT = "8c234db6"
+COMMIT = "92129799"
 VERSION = versions.released()[COMMIT]
 COMMIT_0_1_0 = "4d309e48"
 """For tests of what the product still does for an upgrade from that release, or a rollback to it."""
