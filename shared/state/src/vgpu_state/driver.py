@@ -38,3 +38,5 @@ MIG_RETIRED_TAINT: Final = f"{NAME}/mig-retired"
 MIG_BLOCKED_TAINT: Final = f"{NAME}/mig-blocked"
 # The taint of a node that cannot serve yet. Cluster Autoscaler recognizes the prefix. components/startup-taint has the key too.
 STARTUP_TAINT: Final = "startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager"
+# The start of the name of each Job and claim of the self-test. The chart's policy vgpu-test has it too.
+SELFTEST_PREFIX: Final = "vgpu-selftest-"

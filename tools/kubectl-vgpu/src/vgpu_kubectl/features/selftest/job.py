@@ -14,6 +14,7 @@ from vgpu_kubectl.model.events import latest_warnings
 from vgpu_kubectl.output.commands import DELETE_TIMEOUT
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed, Forbidden, NotFound
+from vgpu_state import driver
 
 _POLL_S = 0.5
 _DELETION_S = 30
@@ -33,7 +34,7 @@ class ProbeJob:
     """A Job and its claim. The name is chosen here, so that they can be deleted even if the response to the creation is lost."""
 
     def __init__(self, api: Api) -> None:
-        self.name = f"vgpu-selftest-{secrets.token_hex(4)}"
+        self.name = f"{driver.SELFTEST_PREFIX}{secrets.token_hex(4)}"
         self._api = api
         self._may_exist: list[tuple[str, str]] = []  # resource and name
 
