@@ -24,7 +24,7 @@ from vgpu_benchmark import targets
 from vgpu_benchmark.samples import cpu_ms
 from vgpu_dra.slices.policy.devices import PublishedDevices
 from vgpu_placement import documents
-from vgpu_placement.control_plane import ControlPlane, control_plane
+from vgpu_placement.control_plane import RAISED_QPS, ControlPlane, control_plane
 from vgpu_placement.costs import Cost, CostMeter, check_scheduled
 from vgpu_placement.installation import PODS, Replica, enable_hints, install
 from vgpu_placement.scenarios import CLAIMS, SHARE, Scenarios
@@ -79,7 +79,7 @@ def main() -> None:
 
 def _cluster(programs: Programs, nodes: int, offer: PublishedDevices) -> AbstractContextManager[ControlPlane]:
     full = Scenarios(programs=programs, has_packing=True).node_with_shares(offer, _SHARES_PER_NODE)
-    return control_plane(programs, _four_fifths_full(full, nodes))
+    return control_plane(programs, _four_fifths_full(full, nodes), client_qps=RAISED_QPS)
 
 
 def _four_fifths_full(full_node: list[Object], nodes: int) -> Iterator[Object]:
@@ -90,7 +90,7 @@ def _four_fifths_full(full_node: list[Object], nodes: int) -> Iterator[Object]:
 
 def _compare_hints(programs: Programs, nodes: int, layouts: list[str], *, pods: int, is_patient: bool) -> None:
     full = documents.full_device_plugin_node(DEFAULT_NODE, SHARE.size)
-    with control_plane(programs, _four_fifths_full(full, nodes)) as plane:
+    with control_plane(programs, _four_fifths_full(full, nodes), client_qps=RAISED_QPS) as plane:
         print("Without the driver")
         meter, spec = CostMeter(plane, webhooks=()), documents.device_plugin_pod_spec(SHARE.size)
         fitting = min(pods, nodes // 5 * GPUS_PER_NODE // 3)  # They must all fit.

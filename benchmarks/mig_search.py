@@ -18,7 +18,7 @@ from itertools import count
 
 from vgpu_benchmark.samples import cpu_ms
 from vgpu_placement import documents
-from vgpu_placement.control_plane import ControlPlane, control_plane
+from vgpu_placement.control_plane import RAISED_QPS, ControlPlane, control_plane
 from vgpu_placement.installation import PODS, install
 from vgpu_placement.scheduling import NODES, SLICES, Scheduling, scheduling
 from vgpu_placement.trace import Size
@@ -146,7 +146,7 @@ def main() -> None:
     programs = find_programs().get(options.release)
     if programs is None:
         sys.exit(f"error: Kubernetes {options.release} is not built: run make cluster K8S={options.release}")
-    with control_plane(programs) as plane, scheduling(plane.api) as decisions:
+    with control_plane(programs, client_qps=RAISED_QPS) as plane, scheduling(plane.api) as decisions:
         install(plane, (), has_packing=False)
         cluster = Cluster(plane, decisions, options)
         for state in _STATES:

@@ -16,7 +16,7 @@ from vgpu_dra.slices.policy import devices
 from vgpu_dra.slices.policy.features import Features
 from vgpu_placement import documents
 from vgpu_placement.comparison import SHARE, TimedCluster, check_scheduled, check_target, compare, start
-from vgpu_placement.control_plane import control_plane
+from vgpu_placement.control_plane import RAISED_QPS, control_plane
 from vgpu_placement.installation import PODS, install
 from vgpu_placement.scheduling import NODES, SLICES, scheduling
 from vgpu_placement.trace import DEFAULT_NODE
@@ -65,7 +65,7 @@ def main() -> None:
 
 @contextmanager
 def _cluster(programs: Programs, nodes: int, dynamic: _DynamicNodes) -> Iterator[TimedCluster]:
-    with control_plane(programs) as plane:
+    with control_plane(programs, client_qps=RAISED_QPS) as plane:
         for name in map(documents.node_name, range(nodes)):
             spec = {"taints": [_TAINT]} if dynamic.is_tainted and name in dynamic.names else {}
             node = plane.api.create(NODES, {**documents.node(name, DEFAULT_NODE), "spec": spec})

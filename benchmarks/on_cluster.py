@@ -16,9 +16,10 @@ from vgpu_simulator.containerd.daemon import find_containerds
 
 @contextmanager
 def running_cluster(version: str) -> Iterator[Cluster]:
-    """A cluster on this version of containerd, which is removed at the end."""
+    """A cluster on this version of containerd, with Kubernetes' default client limits. It is removed at the end."""
     root = Path(tempfile.mkdtemp(prefix="vk"))  # a short path, for kubelet's sockets
-    cluster = Cluster(root, containerd=find_containerds()[version], release=os.environ.get("K8S") or DEFAULT_RELEASE)
+    release = os.environ.get("K8S") or DEFAULT_RELEASE
+    cluster = Cluster(root, containerd=find_containerds()[version], release=release, controller_qps=None)
     try:
         cluster.start()
         yield cluster

@@ -20,7 +20,7 @@ from vgpu_benchmark import targets
 from vgpu_benchmark.samples import cpu_ms, rss_mib
 from vgpu_kube.scheduling import holds
 from vgpu_placement import documents
-from vgpu_placement.control_plane import control_plane
+from vgpu_placement.control_plane import RAISED_QPS, control_plane
 from vgpu_placement.scenarios import Scenarios
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE, Programs, find_programs
 from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, share
@@ -63,7 +63,7 @@ def main() -> None:
 
 
 def _measure_delay(programs: Programs, pods: int) -> None:
-    with running_rig(programs) as rig:
+    with running_rig(programs, client_qps=None) as rig:
         rig.start()
         turns = [(_bind_s(rig, has_plugin=True), _bind_s(rig, has_plugin=False)) for _ in range(pods)]
     plugin_s, ours_s = (statistics.median(times) for times in zip(*turns, strict=True))
@@ -84,7 +84,7 @@ def _bind_s(rig: Rig, *, has_plugin: bool) -> float:
 def _measure_cases(programs: Programs, names: Sequence[str]) -> None:
     """Runs these cases of the cluster tests beside 50 pending pods, and measures how long its node is tainted."""
     taints_s: list[float] = []
-    with running_rig(programs) as rig:
+    with running_rig(programs, client_qps=None) as rig:
         rig.start()
         version = rig.api.get("/api/v1/nodes")["metadata"]["resourceVersion"]
         threading.Thread(target=_time_taints, args=(rig, version, taints_s), daemon=True).start()
@@ -115,7 +115,7 @@ def _measure_cost(programs: Programs, nodes: int, pods: int) -> None:
     full = Scenarios(programs=programs, has_packing=False).node_with_shares(documents.DEFAULT_OFFER, _SHARES_PER_NODE)
     for pod in (document for document in full if document["kind"] == "Pod"):
         pod["spec"]["terminationGracePeriodSeconds"] = 1
-    with control_plane(programs, documents.copies(full, nodes=nodes)) as plane, ExitStack() as stack:
+    with control_plane(programs, documents.copies(full, nodes=nodes), client_qps=RAISED_QPS) as plane, ExitStack() as stack:
         rig = Rig(plane, stack)
         rig.install_preemption()
         rig.start("-c", _LOGGING_WRITES)

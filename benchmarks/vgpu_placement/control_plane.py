@@ -25,6 +25,9 @@ from vgpu_simulator.cluster.components import Component
 from vgpu_simulator.cluster.process import ClusterFailed, ClusterProcess
 from vgpu_simulator.cluster.programs import Programs
 
+RAISED_QPS = 500
+"""A `client_qps` at which CPU time sets the pace. It hides the delays that the default limits cause in a real cluster."""
+
 _LOCAL = ("IP:127.0.0.1",)
 _IDENTITIES = (
     Identity(name="tls", user="server", alternatives=_LOCAL),
@@ -35,8 +38,6 @@ _IDENTITIES = (
 )
 # Without the node lifecycle controller, which would taint the nodes because no kubelet reports for them.
 _CONTROLLERS = "deployment-controller,job-controller,replicaset-controller,resourceclaim-controller,serviceaccount-controller"
-# With the default limits, the clients and not the scheduler would set the pace.
-_CLIENT_LIMITS = ("--kube-api-qps=500", "--kube-api-burst=1000")
 # Source: kubernetes pkg/kubeapiserver/default_storage_factory_builder.go.
 _ETCD_FOLDERS = {"Node": "minions", "Pod": "pods", "ResourceClaim": "resourceclaims", "ResourceSlice": "resourceslices"}
 _PORTS = range(15000, 30000)
@@ -55,11 +56,12 @@ class _Host:
 class ControlPlane:
     """The running processes of one cluster."""
 
-    def __init__(self, root: Path, programs: Programs, stack: ExitStack) -> None:
+    def __init__(self, root: Path, programs: Programs, stack: ExitStack, *, client_qps: int | None = None) -> None:
         self.root = root
         self.certificates = certificates = Certificates(root / "pki")
         certificates.make(_IDENTITIES)
         self._programs, self._stack = programs, stack
+        self._client_limits = {"qps": client_qps, "burst": 2 * client_qps} if client_qps else {}
         self._processes: dict[str, ClusterProcess] = {}
         self.api_port = free_port()
         for name in ("admin", "kube-controller-manager", "kube-scheduler"):
@@ -101,7 +103,7 @@ class ControlPlane:
     def restart_scheduler(self, settings: Object) -> None:
         """With these fields of KubeSchedulerConfiguration. Returns when its caches are filled."""
         file = self.root / "scheduler.json"
-        connection = {"kubeconfig": str(self.kubeconfig("kube-scheduler")), "qps": 500, "burst": 1000}
+        connection = {"kubeconfig": str(self.kubeconfig("kube-scheduler")), **self._client_limits}
         head = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration"}
         file.write_text(json.dumps({**head, "clientConnection": connection, **settings}))
         self._processes["kube-scheduler"].kill()
@@ -145,7 +147,8 @@ class ControlPlane:
 
     def _client(self, name: str, user: str, *more: str, path: str = "/healthz") -> Component:
         port = free_port()
-        arguments = (*self._serving(port), f"--kubeconfig={self.kubeconfig(user)}", "--leader-elect=false", *_CLIENT_LIMITS)
+        limits = (f"--kube-api-{limit}={value}" for limit, value in self._client_limits.items())
+        arguments = (*self._serving(port), f"--kubeconfig={self.kubeconfig(user)}", "--leader-elect=false", *limits)
         return Component(name=name, arguments=(*arguments, *more), port=port, scheme="https", path=path)
 
     def _serving(self, port: int) -> tuple[str, ...]:
@@ -160,14 +163,16 @@ class ControlPlane:
 
 
 @contextmanager
-def control_plane(programs: Programs, stored: Iterable[Object] = ()) -> Iterator[ControlPlane]:
+def control_plane(programs: Programs, stored: Iterable[Object] = (), *, client_qps: int | None = None) -> Iterator[ControlPlane]:
     """A new cluster, which is removed after the block.
 
     `stored` are objects with their status, as an API server has returned them. They are written directly into etcd: through the
-    API server, a large cluster takes minutes to fill.
+    API server, a large cluster takes minutes to fill. `client_qps` replaces the default rate limits of the scheduler and of each
+    controller, which are 50 and 20 requests a second.
     """
     with ExitStack() as stack:
-        plane = ControlPlane(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="vgpu-placement-"))), programs, stack)
+        root = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="vgpu-placement-")))
+        plane = ControlPlane(root, programs, stack, client_qps=client_qps)
         plane.start(stored)
         yield plane
 

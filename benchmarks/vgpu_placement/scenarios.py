@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from vgpu_benchmark.samples import cpu_ms
 from vgpu_dra.slices.policy.devices import PublishedDevices
 from vgpu_placement import documents, figures
-from vgpu_placement.control_plane import control_plane
+from vgpu_placement.control_plane import RAISED_QPS, control_plane
 from vgpu_placement.installation import PODS, enable_hints, install, is_steered
 from vgpu_placement.scheduling import NODES, SLICES, add_nodes, scheduling
 from vgpu_placement.trace import DEFAULT_NODE, GPUS_PER_NODE, Pod, Size, Trace, draw_arrivals
@@ -84,7 +84,8 @@ class Scenarios:
 
     def throughput(self, offer: PublishedDevices, *, nodes: int, pods: int) -> Throughput:
         """How fast pods with a 30 % share are scheduled onto half-full nodes, when they are created at once."""
-        with control_plane(self.programs, documents.copies(self.node_with_shares(offer, _SHARES_PER_NODE), nodes=nodes)) as plane:
+        stored = documents.copies(self.node_with_shares(offer, _SHARES_PER_NODE), nodes=nodes)
+        with control_plane(self.programs, stored, client_qps=RAISED_QPS) as plane:
             _check_count(plane.api, CLAIMS, nodes * _SHARES_PER_NODE)
             install(plane, [SHARE], has_packing=self.has_packing)
             with scheduling(plane.api) as scheduler:
@@ -108,7 +109,7 @@ class Scenarios:
 
     @contextmanager
     def _empty_nodes(self, pods: Sequence[Pod], nodes: int, size: Size, offer: PublishedDevices) -> Iterator[Api]:
-        with control_plane(self.programs) as plane:
+        with control_plane(self.programs, client_qps=RAISED_QPS) as plane:
             add_nodes(plane.api, nodes, size, offer)
             webhook = install(plane, pods, has_packing=self.has_packing)
             if self.has_hints:

@@ -159,7 +159,10 @@ def programs():
 @pytest.fixture(scope="module")
 def plane(programs):
     controllers = f"{control_plane._CONTROLLERS},daemonset-controller"
-    with mock.patch.object(control_plane, "_CONTROLLERS", controllers), control_plane.control_plane(programs) as running:
+    with (
+        mock.patch.object(control_plane, "_CONTROLLERS", controllers),
+        control_plane.control_plane(programs, client_qps=control_plane.RAISED_QPS) as running,
+    ):
         yield running
 
 

@@ -65,7 +65,7 @@ class Site:
 
 @pytest.fixture(scope="module")
 def site():
-    with control_plane.control_plane(programs()) as plane:
+    with control_plane.control_plane(programs(), client_qps=control_plane.RAISED_QPS) as plane:
         room = {"cpu": "8", "memory": "32Gi", "pods": "110"}
         plane.api.create("/api/v1/nodes", gpu_node(NODE, room, POOL | {"kubernetes.io/os": "linux"}))
         plane.api.create(f"{DRA}/resourceslices", slice_of(NODE, share_device(0)))

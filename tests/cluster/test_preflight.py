@@ -17,7 +17,7 @@ import pytest
 from vgpu_kubectl.commands.doctor import doctor
 from vgpu_kubectl.features.doctor.policy.autoscaler_checks import _GPU_LABELS
 from vgpu_kubectl.transport.api import open_api
-from vgpu_placement.control_plane import control_plane
+from vgpu_placement.control_plane import RAISED_QPS, control_plane
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE, find_programs
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.helm import CHART, MAJORS, HelmFailed, helm
@@ -90,7 +90,7 @@ def programs():
 
 @pytest.fixture(scope="module")
 def plane(programs):
-    with control_plane(programs) as running:
+    with control_plane(programs, client_qps=RAISED_QPS) as running:
         yield running
 
 

@@ -102,7 +102,10 @@ class Site:
 def site():
     controllers = f"{control_plane._CONTROLLERS},daemonset-controller,validatingadmissionpolicy-status-controller"
     programs = find_programs()[os.environ.get("K8S") or DEFAULT_RELEASE]
-    with mock.patch.object(control_plane, "_CONTROLLERS", controllers), control_plane.control_plane(programs) as plane:
+    with (
+        mock.patch.object(control_plane, "_CONTROLLERS", controllers),
+        control_plane.control_plane(programs, client_qps=control_plane.RAISED_QPS) as plane,
+    ):
         site = Site(plane)
         for name, (resources, labels) in NODES.items():
             site.api.create("/api/v1/nodes", gpu_node(name, resources, labels | {"kubernetes.io/os": "linux"}))

@@ -107,7 +107,7 @@ def _controller_manager(settings: Settings) -> Component:
             f"--service-account-private-key-file={certificates.service_account_key}",
             "--use-service-account-credentials=true",
             f"--controllers={_CONTROLLERS}",
-            "--kube-api-qps=200",
+            *([f"--kube-api-qps={settings.controller_qps}"] if settings.controller_qps else []),
             # It makes this folder, in /usr/libexec otherwise.
             f"--flex-volume-plugin-dir={settings.root / 'volume-plugins'}",
             _gates(settings),

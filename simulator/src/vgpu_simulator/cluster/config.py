@@ -16,6 +16,9 @@ from vgpu_simulator.cluster.certificates import Certificates, Identity
 from vgpu_simulator.cluster.namespace import API_ADDRESS, BRIDGE, FIRST_NODE, Network
 from vgpu_simulator.cluster.programs import Programs
 
+CONTROLLER_QPS = 200
+"""The requests a second that each controller may make. Kubernetes' default of 20 would slow tests down."""
+
 _ADMINS = "system:masters"
 
 
@@ -32,6 +35,7 @@ class Settings:
     kubelet_config: Mapping[str, object]
     network: Network = FIRST_NODE
     image_store: Path | None = None
+    controller_qps: int | None = CONTROLLER_QPS
 
     @property
     def certificates(self) -> Certificates:

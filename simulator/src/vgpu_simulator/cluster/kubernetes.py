@@ -48,11 +48,13 @@ class Cluster:
         feature_gates: Mapping[str, bool] | None = None,
         kubelet_config: Mapping[str, object] | None = None,
         image_store: Path | None = None,
+        controller_qps: int | None = config.CONTROLLER_QPS,
     ) -> None:
         """`containerd` is the runtime's program: containerd or crio. `release` is the line of Kubernetes.
 
         `feature_gates` override those of `Programs`, and `kubelet_config` overrides fields of the KubeletConfiguration.
         Each node starts with the images of `image_store`, which `containerd.image_store` has made for this containerd.
+        With a `controller_qps` of None, the controllers have Kubernetes' default rate limit.
 
         Raises:
             ClusterFailed: that release is not built.
@@ -73,6 +75,7 @@ class Cluster:
             feature_gates={**programs.feature_gates, **(feature_gates or {})},
             kubelet_config=kubelet_config or {},
             image_store=image_store,
+            controller_qps=controller_qps,
         )
         self._containerd_program = containerd
         self._containerd_options: dict[str, Any] = {"nri": nri, "request_timeout": request_timeout}

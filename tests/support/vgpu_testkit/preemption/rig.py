@@ -24,7 +24,7 @@ import yaml
 
 from vgpu_kube import fields
 from vgpu_kube.scheduling import defects, holds
-from vgpu_placement.control_plane import control_plane, free_port
+from vgpu_placement.control_plane import RAISED_QPS, control_plane, free_port
 from vgpu_simulator.cluster import config
 from vgpu_simulator.cluster.api import Api, ApiError, Object
 from vgpu_simulator.cluster.certificates import Identity
@@ -354,9 +354,9 @@ def programs():
 
 
 @contextmanager
-def running_rig(release=None):
+def running_rig(release=None, *, client_qps=RAISED_QPS):
     """Yields a rig with our DeviceClasses and the controller's permissions. The controller is not started."""
-    with control_plane(release or programs()) as plane, ExitStack() as stack:
+    with control_plane(release or programs(), client_qps=client_qps) as plane, ExitStack() as stack:
         rig = Rig(plane, stack)
         rig.install_preemption()
         yield rig
