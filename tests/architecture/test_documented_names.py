@@ -1,4 +1,4 @@
-"""The manual has every name that users type or select by. test_documents.py checks the references of flags, metrics and more."""
+"""The manual has every attribute, label and variable that users type. `--help` describes flags, and values.yaml Helm values."""
 
 import re
 from functools import cache
@@ -13,7 +13,6 @@ ROOT = Path(__file__).parents[2]
 _TYPED = {
     "devices": r"^class (?!mig-manager-)(\S+)|^\w+ (?:attribute|capacity) (?!memorySlice)(\S+)",
     "labels": r"^(?:code|manifests) (?!nvidia.com/mig-\d|\*)(\S+)|^node nvidia.com/(\S+)",
-    "commands": r"^(?:kubectl vgpu|vgpuctl) \S+ (--[\w-]+)",
     "variables": r"^read (\S*VGPU\S+|DP_\S+|CDI_\S+)",
 }
 # Only our programs and manifests write or read these keys.
@@ -42,8 +41,6 @@ def _undocumented(names, manual):
 def test_manual_has_every_typed_name(kind):
     listed = (ROOT / f"tests/compatibility/surface/{kind}.txt").read_text()
     names = {match[match.lastindex] for match in re.finditer(_TYPED[kind], listed, re.MULTILINE)}
-    # An abbreviation that a release accepted stays in the list.
-    names -= {name for name in names if name.startswith("--") and any(other.startswith(name) for other in names - {name})}
 
     assert len(names) > 5
     assert _undocumented(names - _INTERNAL, _manual()) == set(), (
@@ -51,12 +48,12 @@ def test_manual_has_every_typed_name(kind):
     )
 
 
-def test_manual_has_every_top_level_helm_value():
-    """The comments of values.yaml describe the values below them."""
-    values = yaml.safe_load((ROOT / "deploy/helm/vgpu/values.yaml").read_text())
+def test_values_file_has_a_comment_on_every_top_level_value():
+    text = (ROOT / "deploy/helm/vgpu/values.yaml").read_text()
+    described = set(re.findall(r"(?m)^#.*\n(\w+):", text)) | set(re.findall(r"(?m)^(\w+):(?:.* #|\n +#)", text))
 
-    assert "sharesOnly" in values
-    assert _undocumented(values, _manual()) == set(), "add each to docs/operate/helm.md"
+    assert "sharesOnly" in described
+    assert yaml.safe_load(text).keys() - described == set(), "describe each in a comment above it"
 
 
 def test_part_of_a_longer_name_does_not_count():

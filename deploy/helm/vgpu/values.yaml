@@ -55,7 +55,9 @@ updateStrategy: {}
 
 # For all objects and pods.
 commonLabels: {}
+# For all pods.
 podLabels: {}
+# For all pods.
 podAnnotations: {}
 
 # Sets the namespace's Pod Security level to privileged if it has none. Never labels the namespace `default`.
@@ -143,6 +145,7 @@ registry: {}
 monitor:
   # The same as components.monitor. null leaves it to that value, here and below.
   enabled: null
+# Turns the short form into claims, and validates claims. See docs/operate/webhook.md.
 webhook:
   enabled: null
   replicas: 2
@@ -157,6 +160,7 @@ webhook:
     enabled: false
     # For example {kind: ClusterIssuer, name: internal}. It must provide ca.crt. Default: a self-signed Issuer.
     issuerRef: {}
+# Our device plugin. See docs/use/device-plugin.md.
 devicePlugin:
   enabled: null
   # The GPUs to advertise as nvidia.com/gpu: all, or minor numbers and UUIDs such as "0,1". The DRA driver publishes the rest.
@@ -171,6 +175,7 @@ devicePlugin:
     default: ""
     # Default: [named, single].
     fallbackStrategies: []
+# The MPS control daemons for our device plugin.
 mps:
   enabled: null
 # Runs on dra-plugin's nodes, with components.gpu-setup.
@@ -198,6 +203,7 @@ packing:
 prometheus:
   # For the PodMonitor and the PrometheusRules, such as {release: kube-prometheus-stack}.
   labels: {}
+# Who may connect to our pods, with components.network-policy.
 networkPolicy:
   monitoringNamespace: monitoring
   # Other clients of the metrics ports. `kubectl vgpu` and `helm test` need the control plane's addresses.
