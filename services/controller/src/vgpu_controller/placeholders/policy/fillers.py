@@ -5,6 +5,9 @@ node's GPUs, and launches nothing for them. A filler takes those GPUs first. It 
 the toleration of the startup taint, it can neither launch a node there, nor take one that still starts.
 
 Source: Karpenter 1.14.1, `StateNode.Allocatable` and `byCPUAndMemoryDescending`.
+
+A placeholder can still launch a surplus node if it outlasts the second startup taint, as when the controller is down, or if a
+pending pod with plain nvidia.com/gpu and at least as much CPU displaces it from the new node.
 """
 
 from __future__ import annotations

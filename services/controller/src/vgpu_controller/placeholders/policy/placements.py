@@ -1,4 +1,8 @@
-"""Builds a placeholder's placement: its pod's own, restricted to our nodes and to those that can use the pod's volumes. Pure."""
+"""Builds a placeholder's placement: its pod's own, restricted to our nodes and to those that can use the pod's volumes. Pure.
+
+A bound volume gives its own zones, and a new one the allowedTopologies of its StorageClass. A CSI driver's label for the zone
+counts as the standard one, unless a node has different values for the two.
+"""
 
 from __future__ import annotations
 

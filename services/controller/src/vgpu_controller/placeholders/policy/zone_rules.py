@@ -1,6 +1,8 @@
 """Reads a pod's required affinity, anti-affinity and spread constraints for zones. Pure.
 
 A rule that selects pods in other namespaces is left out, like every other cause that only an idle node shows.
+
+So are rules for hosts: small shares that must run on different hosts get one node in each round.
 """
 
 from __future__ import annotations
