@@ -1,4 +1,8 @@
-"""Schedules the polls of idle GPUs. Each query keeps the driver from suspending a GPU for several seconds."""
+"""Schedules the polls of idle GPUs. Each query keeps the driver from suspending a GPU for several seconds.
+
+NVML sessions stay open for XIDs, which can still prevent a suspension. A fault without an event is noticed up to a minute late,
+so dra-plugin queries a claim's idle GPUs before it prepares the claim.
+"""
 
 from __future__ import annotations
 

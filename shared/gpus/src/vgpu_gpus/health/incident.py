@@ -1,6 +1,8 @@
 """The related errors of one GPU, counted so that their order does not matter. Pure.
 
 One fault can show as several XIDs, an ECC event, a higher error count and a recovery action, with health checks in between.
+
+After XID 94, a contained error, newer drivers may still request a reset, because the GPU has less memory until then.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 It detects errors from NVML's events and from the periodic poll of all GPUs. `diagnosis` decides what follows from them. A failure
 in this module never stops a service from allocating GPUs: at worst, an error is detected late.
+
+Only the active instance receives events, so an XID can be missed during a restart, unless gpu-setup relays it. The first poll
+still finds a requested recovery action or new ECC errors.
 """
 
 from __future__ import annotations
