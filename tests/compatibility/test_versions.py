@@ -12,15 +12,20 @@ from vgpu_state import __version__
 from vgpu_testkit.compatibility import commits, release, versions
 from vgpu_testkit.surface import python_names
 
+_VERSION_HEADING = re.compile(r"^## (\d\S+)", re.MULTILINE)
+
 
 def test_released_code_is_unchanged_under_its_version() -> None:
     versions.check_unchanged(__version__)
 
 
-def test_changelog_starts_with_this_version_and_has_every_released_one() -> None:
-    headings = re.findall(r"^## (\S+)", (commits.REPOSITORY / "CHANGELOG.md").read_text(), re.MULTILINE)
+def test_changelog_has_the_last_two_versions_and_links_each_earlier_one() -> None:
+    changelog = (commits.REPOSITORY / "CHANGELOG.md").read_text()
+    linked = [(commits.REPOSITORY / path).read_text() for path in re.findall(r"\((changelogs/[\d.]+x\.md)\)", changelog)]
+    newest_first = list(dict.fromkeys([*versions.released().values(), __version__]))[::-1]
 
-    assert headings[::-1] == list(dict.fromkeys([*versions.released().values(), __version__]))
+    assert _VERSION_HEADING.findall(changelog) == newest_first[:2], "move the oldest section to changelogs/"
+    assert _VERSION_HEADING.findall("".join(linked)) == newest_first[2:]
 
 
 def test_upgrade_starts_from_the_last_release_whose_names_are_recorded() -> None:
