@@ -140,7 +140,8 @@ def test_container_without_a_count_runs_without_a_gpu(container: Object, setting
         (box(gpu="1e40", gpumem=3000), "up to 16"),
         (box(gpumem_percentage=101), "up to 100"),
         (box(vgpu_number=1, gpumem=3000), "use one set"),
-        ({"name": "main", "resources": {**SMALL["resources"], "requests": {"nvidia.com/gpumem": "1000"}}}, "differs"),
+        ({"name": "main", "resources": {**SMALL["resources"], "requests": {"nvidia.com/gpumem": "1000"}}}, "differs.*max-memory"),
+        ({"name": "main", "resources": {**SMALL["resources"], "requests": {"nvidia.com/gpumem": "4000"}}}, "the same value$"),
         ({"name": "main", "resources": {**SMALL["resources"], "requests": {"nvidia.com/gpu": "2"}}}, "differs"),
     ],
 )

@@ -127,6 +127,36 @@ def test_maximum_in_the_requests_is_rejected(requests, message):
 
 
 @pytest.mark.parametrize(
+    ("requested", "limits", "share", "maximum"),
+    [
+        ("1Gi", {MEMORY: "6Gi"}, "1Gi", "6Gi"),
+        ("1717986918400m", {MEMORY: "6Gi"}, "1639Mi", "6Gi"),
+        ("1Gi", {MEMORY: "2Gi", MAXIMUM: "6Gi"}, "1Gi", "6Gi"),
+    ],
+)
+def test_request_below_its_limit_is_told_the_limits_that_borrow(requested, limits, share, maximum):
+    container = {"name": "main", "resources": {"limits": limits, "requests": {MEMORY: requested}}}
+
+    with pytest.raises(MalformedInput) as raised:
+        converted(pod(container))
+
+    assert str(raised.value) == (
+        f"container main: the request for {MEMORY} differs from its limit; remove the request to reserve the whole limit, or to "
+        f"borrow idle memory (experimental), replace both with the limits {MEMORY}: {share} and {MAXIMUM}: {maximum}; see "
+        "docs/use/borrowing.md"
+    )
+    assert plan_changes(pod(box({MEMORY: share, MAXIMUM: maximum})), "lab", GIVEN).remarks == ()
+
+
+@pytest.mark.parametrize("requests", [{MEMORY: "8Gi"}, {MEMORY: "0"}, {MEMORY: "100Mi"}, {"manager.nvidia.com/cores": "10"}])
+def test_request_that_cannot_be_the_share_of_a_borrower_is_told_to_set_only_the_limit(requests):
+    container = {"name": "main", "resources": {"limits": {MEMORY: "6Gi", "manager.nvidia.com/cores": "30"}, "requests": requests}}
+
+    with pytest.raises(MalformedInput, match=r"differs from its limit; set only the limit$"):
+        converted(pod(container))
+
+
+@pytest.mark.parametrize(
     ("app", "init", "expected", "charged_gib"),
     [
         (BORROWER, {**BORROWER, MEMORY: "2Gi"}, [("main", "2048Mi", "6144Mi"), ("main", "2048Mi", "6144Mi")], 2),

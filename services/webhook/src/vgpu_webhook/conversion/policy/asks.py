@@ -11,6 +11,7 @@ from itertools import chain
 
 from vgpu_kube import share_size
 from vgpu_kube.documents import JsonObject, MalformedDocument
+from vgpu_kube.max_memory import MAX_MEMORY
 from vgpu_kube.pods import short_form
 from vgpu_kube.pods.legacy_names import HAMI, VGPU_MANAGER, ResourceNames
 from vgpu_state import container_abi
@@ -123,7 +124,9 @@ def read_legacy_request(
     # The API server validates this only after the conversion has removed the names.
     for name in sorted(names.all & requests.doc.keys()):
         if requests.exact_quantity(name) != (limits.exact_quantity(name) if limits.has(name) else amounts.get(name)):
-            raise requests.error(name, "differs from its limit; set only the limit, or both to the same value")
+            is_burst = name == names.memory and requests.exact_quantity(name) < amounts.get(name, 0)
+            advice = f"; to borrow idle memory, use {short_form.MEMORY} with {MAX_MEMORY}" if is_burst else ""
+            raise requests.error(name, f"differs from its limit; set only the limit, or both to the same value{advice}")
     if ask := request_from_amounts(amounts, names, mib=mib, settings=settings):
         _check_memory(limits, names, mib=mib)
     return ask

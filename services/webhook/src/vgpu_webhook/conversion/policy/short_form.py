@@ -99,7 +99,7 @@ def read_share_request(container: JsonObject) -> GpuRequest | None:
         if not limits.has(name):
             raise MalformedInput(f"{who}: {name} is only in resources.requests; move it to resources.limits")
         if requests.exact_quantity(name) != limits.exact_quantity(name):
-            raise MalformedInput(f"{who}: the request for {name} differs from its limit; set only the limit")
+            raise MalformedInput(f"{who}: the request for {name} differs from its limit; {_advice_for_request(name, container)}")
     return GpuRequest(
         count=_count(limits, who),
         cores_percent=_whole_number(limits, CORES, who),
@@ -237,6 +237,19 @@ def _ours(owner: JsonObject, served: Collection[str]) -> list[str]:
     resources = owner.inner("resources")
     names = {*resources.inner("limits").doc, *resources.inner("requests").doc}
     return sorted(name for name in names if name.startswith(f"{driver.NAME}/") and (name in RESOURCES or name not in served))
+
+
+def _advice_for_request(name: str, container: JsonObject) -> str:
+    """Returns the remedy for a request that differs from its limit. A memory request below it is how a pod writes a burst."""
+    limits, requests = limits_of(container), container.inner("resources").inner("requests")
+    if name != MEMORY or not share_size.MIN_MEMORY_BYTES <= requests.exact_quantity(name) < limits.exact_quantity(name):
+        return "set only the limit"
+    peak = max(filter(limits.has, (MEMORY, MAX_MEMORY)), key=limits.exact_quantity)
+    return (
+        "remove the request to reserve the whole limit, or to borrow idle memory (experimental), replace both with the limits "
+        f"{MEMORY}: {shown_quantity(requests.doc[name])} and {MAX_MEMORY}: {shown_quantity(limits.doc[peak])}; see "
+        "docs/use/borrowing.md"
+    )
 
 
 def _advice_for_unknown(name: str) -> str:
