@@ -111,8 +111,8 @@ lint: $(READY)  ## ruff, formatting, import contracts
 type: $(READY)  ## mypy --strict
 	$(BIN)/mypy $(PACKAGES:%=%/src) playground benchmarks .ci/check.py docs/generate.py deploy/compile_stdlib.py deploy/helm/generate.py
 
-docs: $(READY)  ## regenerates docs/reference/flags.md
-	page=$$($(BIN)/python docs/generate.py) && printf '%s\n' "$$page" > docs/reference/flags.md
+docs: $(READY)  ## regenerates docs/reference/flags.md and metrics.md
+	$(BIN)/python docs/generate.py
 
 surface: $(READY)  ## adds new flags, metrics and other public names to tests/compatibility/surface
 	PYTHONPATH=tests/support $(BIN)/python -m vgpu_testkit.surface.lists

@@ -24,9 +24,8 @@ from vgpu_gpus.process_view import DRIVER_ADVICE
 from vgpu_kube.scheduling import holds
 from vgpu_kubectl.commands.completion import known_options
 from vgpu_kubectl.model.installed.workloads import OPEN_PORTS
-from vgpu_monitor.metrics import make_registry
-from vgpu_state.usage import NodeUsage
 from vgpu_testkit import examples, manual
+from vgpu_testkit.surface import endpoints
 
 ROOT = Path(__file__).parents[2]
 KUSTOMIZE = ROOT / "deploy/kustomize"
@@ -63,20 +62,6 @@ def _syntax() -> list[ast.AST]:
     paths = [*ROOT.glob("services/*/src/**/*.py"), *ROOT.glob("shared/*/src/**/*.py")]
     nodes = (node for path in paths if "_gen" not in path.parts for node in ast.walk(ast.parse(path.read_text())))
     return [node for node in nodes if isinstance(node, ast.Call | ast.Constant | ast.JoinedStr | ast.Expr)]
-
-
-@cache
-def _metrics() -> dict[str, tuple[str, set[str]]]:
-    """The type and labels of each metric, by its exported name."""
-    nothing = NodeUsage(node="", gpus=(), containers=())
-    found = {m.name: (m.type, set(m._labelnames)) for m in make_registry(lambda: nothing, lambda: {"health": True}).collect()}
-    for node in _syntax():
-        match node:
-            case ast.Call(func=ast.Name(id=kind) | ast.Attribute(attr=kind), args=[ast.Constant(value=str(name)), *rest]):
-                if kind.lower() in {"counter", "gauge", "histogram"}:
-                    lists = [ast.literal_eval(argument) for argument in rest if isinstance(argument, ast.List | ast.Tuple)]
-                    found[name] = kind.lower(), set(*lists)
-    return {f"{name}_total" if kind == "counter" else name: (kind, labels) for name, (kind, labels) in found.items()}
 
 
 def _rows(page: str) -> list[list[str]]:
@@ -121,15 +106,25 @@ def test_flag_reference_is_up_to_date() -> None:
     assert [flag for flag, _, services, *_ in _rows("docs/reference/flags.md") if not services] == []
 
 
+def test_metric_reference_is_up_to_date() -> None:
+    generated = runpy.run_path(str(ROOT / "docs/generate.py"))["metrics_page"]()
+
+    assert DOCUMENTS["docs/reference/metrics.md"] == generated, "run `make docs`"
+
+
 def test_metric_reference_has_every_metric_with_its_type_and_labels() -> None:
     gpu = {"node", "gpu", "uuid", "model"}
     short = {"*GPU*": gpu, "*Container*": gpu | {"namespace", "pod", "container", "claim", "device"}}
     rows = [row for row in _rows("docs/reference/metrics.md") if row[0] != "Metric"]
+    types = {f"{name.strip('`')} {kind}" for name, kind, _, _ in rows}
+    labels = {
+        f"{name.strip('`')} label {label}"
+        for name, _, cell, _ in rows
+        for label in short.get(cell.partition(",")[0], set()) | _quoted(cell)
+    }
 
-    assert len(rows) > 25
-    assert {
-        name.strip("`"): (kind, short.get(labels.partition(",")[0], set()) | _quoted(labels)) for name, kind, labels, _ in rows
-    } == _metrics(), "give each metric a row in docs/reference/metrics.md"
+    assert "vgpu_container_at_limit_seconds_total counter" in types
+    assert types | labels == set(endpoints.metrics()), "docs/generate.py must find each metric"
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
@@ -137,7 +132,7 @@ def test_no_document_names_a_metric_that_is_not_there(name: str) -> None:
     prefixes = "device_plugin|dra|nri|registr|pid|gpu|container|webhook|monitor"
     named = set(re.findall(rf"`(vgpu_(?:{prefixes})[a-z_]*_[a-z_]+)`", DOCUMENTS[name]))
 
-    assert named - _metrics().keys() == set()
+    assert named - _keys("docs/reference/metrics.md") == set()
 
 
 def test_event_reference_has_every_reason() -> None:
@@ -153,7 +148,8 @@ def test_component_reference_has_every_component_and_overlay() -> None:
 
 
 def test_feature_gate_reference_has_every_gate_with_its_default() -> None:
-    listed = {gate: default == "true" for gate, default, *_ in _rows("docs/reference/feature-gates.md") if gate != "Feature gate"}
+    section = DOCUMENTS["docs/reference/flags.md"].partition("## Feature gates")[2]
+    listed = {gate: default == "true" for gate, default in re.findall(r"(\w+)(?: \| |=)(true|false)\b", section)}
 
     assert listed == FeatureGates().states()
 

@@ -123,7 +123,7 @@ components:
   privileged-device-plugin: false
 
 # dra-plugin's feature gates, such as {DynamicMIG: true}, in addition to those that components set.
-# See docs/reference/feature-gates.md.
+# See docs/reference/flags.md#feature-gates.
 featureGates: {}
 
 # Each of the nine services takes these values. docs/reference/flags.md lists the flags and variables.

@@ -1,4 +1,4 @@
-# dra-plugin's feature gates. See docs/reference/feature-gates.md.
+# dra-plugin's feature gates. See docs/reference/flags.md#feature-gates.
 # The value that is not the default: `setBy` is the component that sets it, and `needs` the component without which it cannot work.
 # `requires`: the gate that must be enabled with this one. `fixed`: not implemented, so only the default is accepted.
 VGPUSupport: {default: true}

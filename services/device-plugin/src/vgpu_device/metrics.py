@@ -28,10 +28,15 @@ class Metrics:
             registry=self.registry,
         )
         self.health_events = Counter(
-            "vgpu_device_plugin_health_events", "Errors that GPUs reported, by kind", ["kind"], registry=self.registry
+            "vgpu_device_plugin_health_events",
+            "GPU errors that NVML reported, by the kinds of vgpu_dra_health_events_total",
+            ["kind"],
+            registry=self.registry,
         )
         self.gpu_looks = Counter(
-            "vgpu_device_plugin_gpu_looks", "GPU health checks to which NVML responded", registry=self.registry
+            "vgpu_device_plugin_gpu_looks",
+            "Completed NVML health checks, including those that skip idle GPUs",
+            registry=self.registry,
         )
         self.health_file_failures = Counter(
             "vgpu_device_plugin_health_file_failures",

@@ -56,7 +56,8 @@ class Metrics:
         )
         self.confirmations = Counter(
             "vgpu_dra_kubelet_confirmations",
-            "Grant checks against kubelet: confirmed, refused, or the reason why only the grant was validated",
+            "Grant checks against kubelet: confirmed, refused, or why only the grant was validated: away (unreachable), timeout, "
+            "paused (after a timeout), busy, unimplemented, error, pod_unknown or unlisted",
             ("outcome",),
             registry=self.registry,
         )
@@ -75,10 +76,13 @@ class Metrics:
             ("reason",),
             registry=self.registry,
         )
-        self.gpu_looks = Counter("vgpu_dra_gpu_looks", "Completed NVML health checks of the GPUs", registry=self.registry)
+        self.gpu_looks = Counter(
+            "vgpu_dra_gpu_looks", "Completed NVML health checks, including those that skip idle GPUs", registry=self.registry
+        )
         self.health_events = Counter(
             "vgpu_dra_health_events",
-            "GPU errors that NVML reported, by kind",
+            "GPU errors that NVML reported: ecc_uncorrected, ecc_corrected, xid_needs_reset, xid_critical (until health checks "
+            "pass), xid_memory, xid_contained, xid_benign, xid_ignored or xid_disabled",
             ("kind",),
             registry=self.registry,
         )
@@ -88,11 +92,14 @@ class Metrics:
             registry=self.registry,
         )
         self.published_devices = Gauge(
-            "vgpu_dra_published_devices", "Devices in the ResourceSlices of this node", registry=self.registry
+            "vgpu_dra_published_devices",
+            "Devices in the ResourceSlices of this node, including MIG placements that overlap",
+            registry=self.registry,
         )
         self.unpublished_gpus = Gauge(
             "vgpu_dra_unpublished_gpus",
-            "1 for each GPU of dra-plugin that has no device in the ResourceSlices",
+            "1 for each GPU of dra-plugin that has no device in the ResourceSlices: mig-mode (no instance is visible) or "
+            "withheld (see the log)",
             ("minor", "reason"),
             registry=self.registry,
         )
@@ -167,7 +174,8 @@ class Metrics:
     def watch_driver_limits(self, missing: Callable[[], Mapping[str, bool]]) -> None:
         gauge = Gauge(
             "vgpu_dra_driver_limits_missing",
-            "1 for each requirement of memory limits in the kernel that this node lacks, 0 for each that it meets",
+            "1 if the node lacks this requirement of memory limits in the kernel, otherwise 0: cgroup_v2, dmem_controller, "
+            "driver_615, gpu_region, feature_gate or writable_cgroup",
             ("requirement",),
             registry=None,
         )
@@ -215,7 +223,7 @@ class Metrics:
         """Adds a gauge that counts the tainted GPUs and MIG devices at each scrape."""
         tainted = Gauge(
             "vgpu_dra_tainted_gpus",
-            "GPUs and MIG devices with a taint of their own, by the taint's key and effect",
+            "GPUs and MIG devices with a health taint of their own or with disk-unwritable, by the taint's key and effect",
             ("key", "effect"),
             registry=self.registry,
         )

@@ -1,4 +1,8 @@
-"""The metrics of the monitor. Each scrape builds them from the latest usage, so removed containers and GPUs disappear."""
+"""The metrics of the monitor. Each scrape builds them from the latest usage, so removed containers and GPUs disappear.
+
+docs/reference/metrics.md is generated from their help. Companion pods have no series. During a shrink the container's limit drops
+at once, and the GPU's allocated amounts when the share is released.
+"""
 
 from __future__ import annotations
 
@@ -15,12 +19,15 @@ _GPU_LABELS = ("node", "gpu", "uuid", "model")
 _CONTAINER_LABELS = ("node", "namespace", "pod", "container", "claim", "device", "gpu", "uuid", "model")
 
 _GPU: Mapping[str, tuple[str, Callable[[PhysicalGpuUsage], int | None]]] = {
-    "vgpu_gpu_memory_bytes": ("Total GPU memory", lambda gpu: gpu.memory_bytes),
+    "vgpu_gpu_memory_bytes": (
+        "Total GPU memory, including the driver's reserve; 0 with unified memory",
+        lambda gpu: gpu.memory_bytes,
+    ),
     "vgpu_gpu_memory_given_bytes": ("GPU memory allocated to claims and pods", lambda gpu: gpu.memory_given_bytes),
     "vgpu_gpu_memory_used_bytes": ("GPU memory used by all processes", lambda gpu: gpu.memory_used_bytes),
     "vgpu_gpu_compute_given_percent": ("GPU compute allocated to claims and pods", lambda gpu: gpu.compute_given_percent),
     "vgpu_gpu_compute_used_percent": (
-        "GPU utilization: the percentage of time in which a kernel was running",
+        "GPU utilization: the percentage of time in which a kernel was running; absent in MIG mode",
         lambda gpu: gpu.compute_used_percent,
     ),
     "vgpu_gpu_temperature_celsius": ("GPU temperature", lambda gpu: gpu.temperature_celsius),
@@ -28,33 +35,39 @@ _GPU: Mapping[str, tuple[str, Callable[[PhysicalGpuUsage], int | None]]] = {
 }
 _CONTAINER: Mapping[str, tuple[str, Callable[[DeviceUsage], int | None]]] = {
     "vgpu_container_memory_limit_bytes": (
-        "GPU memory limit of the container. For a borrower, its share",
+        "GPU memory limit of the container, with its resizes; absent for a whole GPU. Usage can exceed it during a shrink, "
+        "and for a borrower, whose share it is",
         lambda part: part.memory_limit_bytes,
     ),
-    "vgpu_container_memory_max_bytes": ("GPU memory up to which the container may borrow", lambda part: part.memory_max_bytes),
+    "vgpu_container_memory_max_bytes": (
+        "GPU memory up to which the container may borrow, even if its node does not lend; absent without a maximum",
+        lambda part: part.memory_max_bytes,
+    ),
     "vgpu_container_memory_used_bytes": ("GPU memory usage of the container", lambda part: part.memory_used_bytes),
     "vgpu_container_virtual_memory_used_bytes": (
-        "Virtual memory usage of the container: memory allocated outside the GPU",
+        "Oversubscribed memory of the container outside the GPU. Requires the component monitor-virtual-memory, and a /tmp "
+        "that is not a network volume",
         lambda part: part.virtual_memory_used_bytes,
     ),
     "vgpu_container_driver_memory_limit_bytes": (
-        "GPU memory limit of the container in the kernel (dmem.max)",
+        "GPU memory limit of the container in the kernel (dmem.max); absent if there is none",
         lambda part: part.driver_memory_limit_bytes,
     ),
     "vgpu_container_driver_memory_expected_limit_bytes": (
-        "GPU memory limit that the container should have in the kernel",
+        "GPU memory limit that the container should have in the kernel: its share without the oversubscribed part, or a "
+        "borrower's maximum",
         lambda part: part.driver_memory_expected_limit_bytes,
     ),
     "vgpu_container_driver_memory_used_bytes": (
-        "GPU memory that the kernel charges to the container (dmem.current)",
+        "GPU memory that the kernel charges to the container (dmem.current), which excludes managed memory",
         lambda part: part.driver_memory_used_bytes,
     ),
     "vgpu_container_compute_limit_percent": (
-        "Compute limit of the container, as a percentage of the GPU",
+        "Compute limit of the container, as a percentage of the GPU; absent if compute is unlimited",
         lambda part: part.compute_limit_percent,
     ),
     "vgpu_container_compute_used_percent": (
-        "GPU utilization of the container, as a percentage of the GPU",
+        "GPU utilization of the container, as a percentage of the GPU. Beside other processes, the mean of the last minute",
         lambda part: part.compute_used_percent,
     ),
     "vgpu_container_processes": ("Processes of the container that use the GPU", lambda part: part.processes),
@@ -62,9 +75,13 @@ _CONTAINER: Mapping[str, tuple[str, Callable[[DeviceUsage], int | None]]] = {
         "Highest sampled GPU memory usage of the container, including virtual memory",
         lambda part: part.memory_peak_bytes,
     ),
-    "vgpu_container_idle_seconds": ("Observed time since the container last computed on the GPU", lambda part: part.idle_s),
+    "vgpu_container_idle_seconds": (
+        "Observed time since the container last computed on the GPU. Beside other busy processes, it starts to count only "
+        "after one to three days. Absent while a process uses a MIG device",
+        lambda part: part.idle_s,
+    ),
     "vgpu_container_admin_access": (
-        "1 if the container's claim has admin access, and so allocates none of the device",
+        "1 if the container's claim has admin access, and so allocates none of the device; absent otherwise",
         lambda part: 1 if part.has_admin_access else None,
     ),
 }
@@ -74,7 +91,8 @@ _CONTAINER_COUNTERS: Mapping[str, tuple[str, Callable[[DeviceUsage], int]]] = {
         lambda part: part.at_limit_s,
     ),
     "vgpu_container_at_memory_limit_seconds": (
-        "Time in which the container used at least 95 % of its memory limit",
+        "Time in which the container used at least 95 % of its memory limit, which for a borrower is what it may use at that "
+        "moment",
         lambda part: part.at_memory_limit_s,
     ),
     "vgpu_container_at_compute_limit_seconds": (
@@ -111,7 +129,13 @@ class _UsageCollector(Collector):
             yield _healthy(usage)
         yield _stuck_instances(usage, self._stuck())
         yield from _of_containers(usage)
-        up = GaugeMetricFamily("vgpu_monitor_source_up", "1 if the data source is working, otherwise 0", labels=["source"])
+        up = GaugeMetricFamily(
+            "vgpu_monitor_source_up",
+            "1 if the data source is working, otherwise 0: nvml (usage), claims (shares), health, pod_resources (kubelet's "
+            "allocations), containers (their names), virtual_memory, driver_memory (the kernel's limits) or gpu_setup (MIG "
+            "devices)",
+            labels=["source"],
+        )
         for name, is_up in sources.items():
             up.add_metric([name], is_up)
         yield up
@@ -125,7 +149,9 @@ def _of_gpus(usage: NodeUsage) -> Iterator[GaugeMetricFamily]:
                 family.add_metric(_gpu_labels(usage, gpu), value)
         yield family
     users = GaugeMetricFamily(
-        "vgpu_gpu_containers", "Running containers to which the GPU or a part of it is allocated", labels=_GPU_LABELS
+        "vgpu_gpu_containers",
+        "Running containers to which the GPU or a part of it is allocated, except by the device admin",
+        labels=_GPU_LABELS,
     )
     for gpu in usage.gpus:
         users.add_metric(_gpu_labels(usage, gpu), sum(_has_part(container, gpu) for container in usage.containers))
@@ -143,7 +169,9 @@ def _healthy(usage: NodeUsage) -> GaugeMetricFamily:
 
 def _stuck_instances(usage: NodeUsage, by_uuid: Mapping[str, int]) -> GaugeMetricFamily:
     family = GaugeMetricFamily(
-        "vgpu_gpu_stuck_mig_instances", "Dynamic MIG instances that gpu-setup failed to destroy", labels=_GPU_LABELS
+        "vgpu_gpu_stuck_mig_instances",
+        "Dynamic MIG instances that gpu-setup failed to destroy; only for GPUs in MIG mode",
+        labels=_GPU_LABELS,
     )
     for gpu in usage.gpus:
         if gpu.uuid in by_uuid:
@@ -174,7 +202,8 @@ def _of_containers(usage: NodeUsage) -> Iterator[GaugeMetricFamily | CounterMetr
         yield counter
     state = GaugeMetricFamily(
         "vgpu_container_driver_memory_limit_state",
-        "1 for the state of the container's GPU memory limit in the kernel: ok, shrinking, different or missing",
+        "1 for the state of the container's GPU memory limit in the kernel: ok, shrinking (a shrink waits for usage to "
+        "fall), different (normal for seconds during a resize) or missing",
         labels=(*_CONTAINER_LABELS, "state"),
     )
     for labels, part in parts:

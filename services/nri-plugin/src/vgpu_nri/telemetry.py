@@ -58,11 +58,14 @@ class Telemetry:
             buckets=_BUCKETS_S,
             registry=self.registry,
         )
-        self.session_up = Gauge("vgpu_nri_session_up", "1 while synchronized with the runtime", registry=self.registry)
+        self.session_up = Gauge(
+            "vgpu_nri_session_up", "1 while synchronized with the runtime; 0 on the standby", registry=self.registry
+        )
         self.reconnects = Counter("vgpu_nri_reconnects", "Attempts to reconnect to the runtime", registry=self.registry)
         self.closes = Counter(
             "vgpu_nri_closes",
-            "Closed NRI sessions and failed connection attempts",
+            "Closed NRI sessions and failed connection attempts; unreachable counts once per outage and error, and "
+            "foreign_runtime means that another runtime has the socket",
             ("reason",),
             registry=self.registry,
         )
@@ -74,7 +77,8 @@ class Telemetry:
         )
         self._faults = Counter(
             "vgpu_nri_synchronize_faults",
-            "vGPU containers that Synchronize found running without a binding, or with limits that differ from their grants",
+            "vGPU containers that Synchronize found unbound (running without a partition) or drifted (with limits that differ "
+            "from their grants)",
             ("kind",),
             registry=self.registry,
         )

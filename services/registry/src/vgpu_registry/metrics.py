@@ -28,7 +28,10 @@ class Metrics:
             "vgpu_pid_rereads", "Checks of a running container's PID list, by outcome", ["outcome"], registry=self.registry
         )
         self.lists_cut = Counter(
-            "vgpu_pid_lists_cut", "Checks that found more processes than the enforcement library reads", registry=self.registry
+            "vgpu_pid_lists_cut",
+            "Checks that found more processes than the enforcement library reads: 1000, or 500 with the open kernel modules. GPU "
+            "processes are then listed first",
+            registry=self.registry,
         )
         self.indexed = Gauge(
             "vgpu_registry_indexed_containers", "Containers whose partition is known to registry", registry=self.registry

@@ -15,7 +15,7 @@ class Metrics:
         self.registry = CollectorRegistry()
         self.reviews = Counter(
             "vgpu_webhook_reviews",
-            "Admission reviews received from the API server",
+            "Admission reviews: allowed, refused, or failed if a rule gave no result",
             ["subject", "answer"],
             registry=self.registry,
         )
@@ -28,7 +28,7 @@ class Metrics:
         )
         self.is_up_to_date = Gauge(
             "vgpu_webhook_cluster_up_to_date",
-            "1 while the webhook's cache of the cluster is in sync, otherwise 0",
+            "1 while the webhook's cache of the cluster is in sync; 0 while it decides by stale data",
             registry=self.registry,
         )
         self.node_hints = Counter(

@@ -17,7 +17,8 @@ class ApiOutage:
         self._first_failure_s: float | None = None
         self._seconds = Gauge(
             "vgpu_api_server_unreachable_seconds",
-            "Seconds for which all requests to the API server have failed; 0 after a response",
+            "Seconds for which all requests to the API server have had no response, or 401, 502, 503 or 504; 0 after any other. "
+            "Only services that use the API server have it",
             registry=registry,
         )
 

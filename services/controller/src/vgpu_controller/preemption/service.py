@@ -58,7 +58,8 @@ class Preemption:
         self._victims = Counter("vgpu_controller_preempted_pods", "Pods that were deleted by preemption", registry=registry)
         self._held = Gauge(
             "vgpu_controller_held_devices",
-            "Devices that preemption holds with a DeviceTaintRule, by whether their pod still waits",
+            "Devices that preemption holds with a DeviceTaintRule: active while their pod waits, otherwise stale. Only the "
+            "active replica has it",
             ["state"],
             registry=registry,
         )

@@ -10,7 +10,7 @@ from vgpu_state.files.selftest_log import ProbeStep, StepResult, decode_results
 
 _DISABLE = (
     "attach does not work with this driver; remove components/gpu-hotplug (Helm: components.gpu-hotplug=false): "
-    "docs/reference/feature-gates.md"
+    "docs/reference/flags.md#feature-gates"
 )
 _NO_RESULT = "retry with a longer --timeout; if the probe still hangs, the driver may not support attach"
 
