@@ -1,18 +1,14 @@
-"""In a terminal of any width, the tables have the names and numbers of `-o json`."""
+"""In a terminal of any width, the tables fit, and have the names and numbers of the piped output."""
 
 import json
-import re
 
 import pytest
-from rich.console import Console
 
-from vgpu_kubectl.output.tables import new_table
-from vgpu_kubectl.output.terminal.printing import print_all
+from vgpu_kubectl.output.table_layout import TextColumn, lay_out_table
 from vgpu_testkit.kubectl.recommending import GIB, Shares
 
-NODE = "gke-production-europe-gpu-pool-a100-5f3c9d1e-x7k2"
+NODE = "ip-10-0-12-34.eu-west-1.compute.internal"
 PODS = ("immich-machine-learning-6c9f7d5b84-x7k2p", "text-generation-inference-llama-70b-instruct-7d4b9c6f55-q2m8d")
-WIDTHS = pytest.mark.parametrize("columns", [30, 80, 120])
 
 
 @pytest.fixture(autouse=True)
@@ -27,75 +23,58 @@ def long_names(terminal):
     terminal.objects, terminal.answers = json.loads(json.dumps([terminal.objects, terminal.answers]).replace("node-a", NODE))
 
 
-def document(terminal, *words):
-    return json.loads(terminal.type(*words, "-o", "json").stdout)
-
-
-def cells(line):
-    """Returns a row without its bars."""
-    return [cell for cell in re.split(r"  +", line) if cell.strip("█▒·×")]
-
-
-def gib(amount_bytes):
-    return f"{amount_bytes / GIB:.1f}"
-
-
-@WIDTHS
 @pytest.mark.parametrize("flags", [(), ("--watch",)])
-def test_top_has_every_column(terminal, columns, flags):
-    (gpu,) = document(terminal, "top")["gpus"]
-
-    header, row, *_ = terminal.show("top", *flags, columns=columns)
-
-    assert cells(header) == ["NODE", "GPU", "MODEL", "MEMORY", "USED", "ALLOC", "TOTAL", "COMPUTE", "USED", "ALLOC", "PODS"]
-    assert cells(row) == [
-        *(NODE, str(gpu["number"]), "H100 80GB HBM3", gib(gpu["memory_used_bytes"]), "72.0", f"{gib(gpu['memory_bytes'])} GiB"),
-        *(f"{gpu['compute_used_percent']} %", "100 %", ", ".join(f"default/{holder['pods'][0]}" for holder in gpu["holders"])),
+def test_top_has_the_node_above_its_gpus_and_the_pods_below(terminal, flags):
+    assert terminal.show("top", *flags, columns=80)[:5] == [
+        "GPU  MODEL           MEMORY  USED  ALLOC     TOTAL  COMPUTE  USED  ALLOC",
+        f"{NODE}:",
+        "3    H100 80GB HBM3  █▒▒▒▒×   3.0   72.0  80.0 GiB  █▒▒▒▒▒   12 %  100 %",
+        f"  PODS: default/{PODS[0]},",
+        f"    default/{PODS[1]}",
     ]
 
 
-@WIDTHS
-@pytest.mark.parametrize("words", [("top", "pods"), ("who", NODE)])
-def test_each_pod_has_one_whole_row(terminal, columns, words):
-    (gpu,) = document(terminal, *words)["gpus"]
+def test_top_wraps_the_pods_in_their_column_if_that_has_room(terminal):
+    header, first, second, *_ = terminal.show("top", columns=190)
 
-    _, first, second = terminal.show(*words, columns=columns)
+    assert header.index("PODS") == first.index(f"default/{PODS[0]},") == second.index(f"default/{PODS[1]}") == 116
 
-    assert [cells(first), cells(second)] == [
-        [
-            *(gpu["node"], str(gpu["number"]), f"default/{holder['pods'][0]}", gib(holder["memory_used_bytes"])),
-            *(gib(holder["memory_peak_bytes"]), f"{gib(holder['memory_bytes'])} GiB", f"{holder['compute_used_percent']} %"),
-            f"{holder['cores_percent']} %",
-            *([holder["claim"]] if words[0] == "who" else []),
-        ]
-        for holder in gpu["holders"]
+
+def test_top_pods_gives_only_a_long_name_a_line_of_its_own(terminal):
+    terminal.objects, terminal.answers = json.loads(json.dumps([terminal.objects, terminal.answers]).replace(PODS[0], "immich"))
+
+    assert terminal.show("top", "pods", columns=80) == [
+        "POD                                       MEMORY  PEAK     ALLOC  COMPUTE  ALLOC",
+        f"{NODE}, GPU 3:",
+        "default/immich                              37.1  38.1  48.0 GiB     27 %   50 %",
+        f"default/{PODS[1]}",
+        "                                            11.7  12.7  24.0 GiB     13 %   50 %",
     ]
 
 
-@WIDTHS
-def test_describe_has_the_names_and_the_usage(terminal, columns):
-    described = document(terminal, "describe", PODS[1])
-    use = described["parts"][0]["use"]
-
-    lines = terminal.show("describe", PODS[1], columns=columns)
-
-    assert {described["pod"], described["node"]} <= {word for line in lines for word in line.split()}
-    assert ["used", f"{gib(use['memory_used_bytes'])} GiB", "13 %"] in [cells(line)[:3] for line in lines]
+def test_describe_wraps_the_sources_in_their_column(terminal):
+    assert terminal.show("describe", PODS[1], columns=80)[-4:] == [
+        "enforced   24.0 GiB  no limit  the container's limits file, via the node's",
+        "                               monitor",
+        "used       11.7 GiB  13 %      the GPU driver, via the node's monitor",
+        "peak       12.7 GiB  25 %      observed for 1d; compute is a one-minute mean",
+    ]
 
 
-@WIDTHS
-def test_recommend_has_the_pods_their_peaks_and_the_commands(terminal, columns):
-    recommendations = document(terminal, "recommend")["recommendations"]
+@pytest.mark.parametrize("columns", [30, 80, 120])
+@pytest.mark.parametrize("words", ["top", f"who {NODE}", f"describe {PODS[1]}", "recommend", "version"])
+def test_only_a_command_or_a_single_name_exceeds_the_terminal_and_no_word_is_lost(terminal, words, columns):
+    piped = terminal.type(*words.split()).stdout
 
-    lines = terminal.show("recommend", columns=columns)
+    lines = terminal.show(*words.split(), columns=columns)
 
-    assert {cells(line)[0]: cells(line)[3] for line in lines[1:3]} == {
-        advice["pod"]: f"{gib(advice['memory_peak_bytes'])} GiB, {advice['compute_peak_percent']} %" for advice in recommendations
-    }
-    assert {action["command"] for advice in recommendations for action in advice["actions"]} <= {line.strip() for line in lines}
+    too_long = [line for line in lines if len(line) > columns and "kubectl " not in line and not line.startswith(NODE)]
+    assert [line for line in too_long if " " in line.strip()] == []
+    shown = {word.strip(",:") for line in lines for word in line.split()}
+    assert {word.strip(",:█▒·") for word in piped.split()} - shown <= {"", "-", "IDLE", "NODE", "USED"}
 
 
-@pytest.mark.parametrize("words", ["version", f"why {PODS[1]}", "doctor"])
+@pytest.mark.parametrize("words", [f"why {PODS[1]}", "doctor"])
 def test_narrow_terminal_shows_the_same_words_as_a_pipe(terminal, words):
     shown = " ".join(terminal.show(*words.split(), columns=30))
 
@@ -103,21 +82,24 @@ def test_narrow_terminal_shows_the_same_words_as_a_pipe(terminal, words):
     assert shown.split() == terminal.type(*words.split()).stdout.split()
 
 
-def test_watch_omits_whole_rows_that_do_not_fit_and_says_so(terminal):
-    _, row, last = terminal.show("top", "pods", "--watch", columns=80, rows=8)
+def test_watch_omits_the_lines_that_do_not_fit_and_says_so(terminal):
+    *_, name, numbers, last = terminal.show("top", "pods", "--watch", columns=80, rows=6)
 
-    assert (cells(row)[2], cells(row)[-1]) == (f"default/{PODS[0]}", "50 %")
-    assert last == "(1 more without --watch)"
+    assert (name, numbers.split()[0], last) == (f"default/{PODS[0]}", "37.1", "(2 more without --watch)")
 
 
-def test_edge_of_the_terminal_splits_no_number_at_any_width():
-    table = new_table("NODE", "USED", "POD", "TOTAL")
-    table.add_row(NODE, "48.8", PODS[0], "79.6 GiB")
+def test_each_number_is_under_or_after_its_header_at_any_width():
+    columns = [
+        TextColumn(header="NODE", cells=[NODE]),
+        TextColumn(header="USED", cells=["48.8"], is_right_aligned=True),
+        TextColumn(header="TOTAL", cells=["79.6 GiB"], is_right_aligned=True),
+        TextColumn(header="PODS", cells=["a/web, b/web"]),
+    ]
 
-    for width in range(10, 120):
-        console = Console(width=width, height=24, force_terminal=True, color_system=None)
-        with console.capture() as captured:
-            print_all(console, [table])
-        screen = "\n".join(re.findall(f".{{1,{width}}}", captured.get()))
+    for width in range(20, 120):
+        header, *lines = lay_out_table(columns, width)
 
-        assert re.findall(r"\d+\.\d(?: GiB)?", screen) == ["48.8", "79.6 GiB"], width
+        assert [line for line in (header, *lines) if len(line) > width and line != NODE] == []
+        for name, number in (("USED", "48.8"), ("TOTAL", "79.6 GiB")):
+            (line,) = (line for line in lines if number in line)
+            assert f"{name}: {number}" in line or line.index(number) + len(number) == header.index(name) + len(name), width

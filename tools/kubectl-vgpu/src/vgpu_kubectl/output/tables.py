@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions
 from rich.console import Group as Stacked
 from rich.segment import Segment
@@ -19,14 +18,15 @@ from vgpu_kubectl.model.objects import dynamic_mig
 from vgpu_kubectl.model.source import BudgetUse
 from vgpu_kubectl.model.summary import GpuGroup, is_compute_oversubscribed, is_memory_oversubscribed
 from vgpu_kubectl.output import borrowing, overruns
+from vgpu_kubectl.output.commands import wrap
+from vgpu_kubectl.output.links import with_urls
+from vgpu_kubectl.output.table_layout import TextColumn, lay_out_table
 
 _BAR = 6
 _USED, _ALLOCATED, _FREE, _UNAVAILABLE = "█", "▒", "·", "×"
 _AMOUNTS = ("MEMORY", "USED", "ALLOC", "TOTAL", "COMPUTE", "USED", "ALLOC")
 _NUMBERS = ("USED", "PEAK", "ALLOC", "MAX", "TOTAL", "BUDGET", "GPUS", "LARGEST FREE SHARE")
 _MAX_PODS = 4
-_GAP = "  "
-_WIDEST_AMOUNT = 20
 _NO_LIMIT = "-"
 _OVERSUBSCRIBED = "*"
 
@@ -36,10 +36,7 @@ NODE_LEGEND = LEGEND.replace("free", "unallocated")  # a node cannot tell whethe
 
 @dataclass(frozen=True, slots=True)
 class PodTable:
-    """The table of holders for `top pods`. A terminal omits the claim, which usually repeats the pod's name. A pipe keeps it.
-
-    In a terminal that is too narrow for the column MAX, the usage takes the place and the header of each bar.
-    """
+    """The table of holders for `top pods`. A terminal omits the claim, which usually repeats the pod's name. A pipe keeps it."""
 
     gpus: Sequence[Gpu]
     namespace: str = ""
@@ -48,11 +45,6 @@ class PodTable:
         table = holder_table(self.gpus, self.namespace)
         if console.is_terminal:
             table.columns.pop()
-            headers = [column.header for column in table.columns]
-            if "MAX" in headers and len(_GAP.join(_aligned(column)[0] for column in table.columns)) > console.width:
-                for header in ("COMPUTE", "MEMORY"):
-                    del table.columns[headers.index(header)]
-                    table.columns[headers.index(header)].header = header
         yield table
 
 
@@ -162,39 +154,21 @@ def new_table(*headers: str) -> Table:
 
 
 class _PlainTable(Table):
-    """A table of text with one line per row, which only the terminal wraps.
+    """A table of text. A pipe gets one line for each row, and a terminal the layout that fits it.
 
     rich would fit it to the terminal by dropping columns and cutting numbers, and take a millisecond for each row.
     """
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> Iterator[Segment]:
-        columns = [_aligned(column) for column in self.columns]
-        if console.is_terminal:
-            columns = list(_past_edges(columns, console.width))
-        header, *rows = (_GAP.join(cells).rstrip() for cells in zip(*columns, strict=True))
+        columns = [
+            TextColumn(header=str(column.header), cells=list(map(str, column.cells)), is_right_aligned=column.justify == "right")
+            for column in self.columns
+        ]
+        header, *rows = lay_out_table(columns, console.width if console.is_terminal else None)
         yield Segment(f"{header}\n", Style(bold=True))
-        for line in (*rows, *str(self.caption or "").splitlines()):
+        notes = wrap(with_urls(str(self.caption)), console.width) if self.caption else []
+        for line in (*rows, *notes):
             yield Segment(f"{line}\n")
-
-
-def _aligned(column: Column) -> list[str]:
-    """Returns the column's header and cells, padded to the same width."""
-    cells = [str(cell) for cell in (column.header, *column.cells)]
-    width, pad = max(map(cell_len, cells)), str.rjust if column.justify == "right" else str.ljust
-    return [pad(cell, len(cell) + width - cell_len(cell)) for cell in cells]
-
-
-def _past_edges(columns: Sequence[list[str]], screen_width: int) -> Iterator[list[str]]:
-    """Indents each column that the terminal's edge would split, so that it starts the next row of the screen.
-
-    A long last column has a list or a sentence, and stays.
-    """
-    position = 0
-    for cells in columns:
-        width, room = cell_len(cells[0]), -position % screen_width
-        indent = room if room < width <= (_WIDEST_AMOUNT if cells is columns[-1] else screen_width) else 0
-        yield [" " * indent + cell for cell in cells]
-        position += indent + width + len(_GAP)
 
 
 def _memory_cells(gpu: Gpu, holder: GpuHolder) -> tuple[str, str, str, str]:
