@@ -1,4 +1,4 @@
-"""On a node with Talos's layout, README's values fail at once with the remedy, and those of the section for Talos work."""
+"""On a node with Talos's layout, README's values fail at once with the remedy, and those of the page for Talos work."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from vgpu_testkit.cluster.shell import CommandFailed
 from vgpu_testkit.kubectl.live import wait_for_doctor
 from vgpu_testkit.used_machine.scene import IMAGE, NODE, UsedMachine, Workload
 
-PAGE = "docs/operate/distributions.md"
+PAGE = "docs/operate/talos.md"
 INSTALL = "helm upgrade --install vgpu dist/vgpu-*.tgz --namespace vgpu-manager"
 
 
@@ -33,10 +33,9 @@ def node(containerd_program: Path, native: Path, tmp_path: Path) -> Iterator[One
 
 
 @pytest.mark.timeout(1200)
-def test_readmes_values_fail_at_once_and_the_sections_values_give_a_limited_share(node: OneNode) -> None:
-    patch, (*objects, _, release) = examples.yaml_blocks(PAGE)[-2:]
-    ((label, value),) = patch[0]["machine"]["nodeLabels"].items()
-    node.shell(f"kubectl label node {NODE} {label}={value}")
+def test_readmes_values_fail_at_once_and_the_pages_values_give_a_limited_share(node: OneNode) -> None:
+    _, (*objects, _, release), _ = examples.yaml_blocks(PAGE)
+    node.paste(manual.step_with(PAGE, "kubectl label"))
     installed.apply(node, objects)
     with pytest.raises(CommandFailed, match='violates PodSecurity "baseline'):
         node.shell(f"kubectl run privileged --namespace vgpu-manager --image={IMAGE} --privileged")

@@ -42,7 +42,7 @@ def test_machines_pids_are_hidden_without_evidence(pids: NodePids, users: tuple[
         "this node runs in a nested PID namespace, and cannot see the PIDs that the kernel modules of GPU driver 580.95.05 are "
         "expected to report, so memory limits cannot be enforced; install the open kernel modules of driver 570.148.08, "
         "575.57.08, 580 or a later release of these branches, or run the node in the machine's PID namespace (on Talos, set "
-        "workloadIsolation: false): docs/operate/requirements.md#nested-pid-namespaces"
+        "workloadIsolation: false, and reboot): docs/operate/requirements.md#nested-pid-namespaces"
     )
 
 

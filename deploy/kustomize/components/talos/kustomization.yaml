@@ -1,5 +1,5 @@
 # For Talos Linux, where no directory can be created in /etc. /etc/vulkan comes with NVIDIA's system extension, but /etc/OpenCL
-# does not. See docs/operate/distributions.md. List it after the components that add pods or volumes.
+# does not. See docs/operate/talos.md. List it after the components that add pods or volumes.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

@@ -261,7 +261,7 @@ class Inventory:
             raise PidsHidden(
                 "this node runs in a nested PID namespace, and cannot see the PIDs that the kernel modules of GPU driver "
                 f"{self.driver_version} are expected to report, so memory limits cannot be enforced; {OPEN_MODULES_ADVICE}, or "
-                "run the node in the machine's PID namespace (on Talos, set workloadIsolation: false): "
+                "run the node in the machine's PID namespace (on Talos, set workloadIsolation: false, and reboot): "
                 "docs/operate/requirements.md#nested-pid-namespaces"
             )
 

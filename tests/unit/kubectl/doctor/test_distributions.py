@@ -60,7 +60,7 @@ def test_component_is_not_advised_where_the_pod_works_or_has_it(mixed):
 @pytest.mark.parametrize(
     ("distribution", "remedy"),
     [
-        ("talos", "machine configuration patch for NRI, or upgrade to Talos 1.14: docs/operate/distributions.md#talos"),
+        ("talos", "machine configuration patch for NRI, or upgrade to Talos 1.14: docs/operate/talos.md"),
         ("k3s", "/var/lib/rancher/k3s/agent/etc/containerd/config-v3.toml.d/nri.toml"),
         ("k3s", "restart the service k3s or k3s-agent"),
         ("rke2", "/var/lib/rancher/rke2/agent/etc/containerd/config-v3.toml.d/nri.toml"),

@@ -29,9 +29,9 @@ class Distribution:
 OTHER = Distribution(name="another distribution")
 _TALOS = Distribution(
     name="Talos",
-    enable_nri=f"apply the machine configuration patch for NRI, or upgrade to Talos 1.14: {_PAGE}#talos",
+    enable_nri="apply the machine configuration patch for NRI, or upgrade to Talos 1.14: docs/operate/talos.md",
     wrong_paths=(_MANAGER_DIR, "/etc/OpenCL"),
-    remedy=f"add components/talos (Helm: components.talos=true); with the GPU Operator, set only managerDir: {_PAGE}#talos",
+    remedy="add components/talos (Helm: components.talos=true); with the GPU Operator, set only managerDir: docs/operate/talos.md",
 )
 _BOTTLEROCKET = Distribution(
     name="Bottlerocket",
