@@ -31,7 +31,8 @@ _TALOS = Distribution(
     name="Talos",
     enable_nri="apply the machine configuration patch for NRI, or upgrade to Talos 1.14: docs/operate/talos.md",
     wrong_paths=(_MANAGER_DIR, "/etc/OpenCL"),
-    remedy="add components/talos (Helm: components.talos=true); with the GPU Operator, set only managerDir: docs/operate/talos.md",
+    remedy="add components/talos (Helm: components.talos=true); with the GPU Operator, set only managerDir: "
+    "docs/operate/talos.md",
 )
 _BOTTLEROCKET = Distribution(
     name="Bottlerocket",
