@@ -1,11 +1,11 @@
-"""`kubectl vgpu selftest` when its pod is unschedulable, and its cleanup after a failure."""
+"""`kubectl vgpu selftest` when its pod is unschedulable or would take borrowed memory, and its cleanup after a failure."""
 
 from __future__ import annotations
 
 import json
 import signal
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
 from functools import partial
 from socketserver import ThreadingUnixStreamServer
 
@@ -13,8 +13,10 @@ import pytest
 
 from vgpu_kubectl.commands.parser import cluster_parser
 from vgpu_kubectl.features.selftest import run
+from vgpu_kubectl.features.selftest.attach import AttachRun
 from vgpu_kubectl.features.selftest.command import selftest
 from vgpu_kubectl.transport.api import Api
+from vgpu_state.usage import ContainerUsage, DeviceUsage, NodeUsage, PhysicalGpuUsage, encode_usage
 from vgpu_testkit.kubectl.api_server import ApiHandler, ApiServer
 from vgpu_testkit.kubectl.documents import CLASSES, claim, classic_pod, our_pod, share_device, slice_of
 from vgpu_testkit.messages import Mentions
@@ -32,6 +34,7 @@ class Site:
         plugin["spec"]["containers"][0]["image"] = "vgpu-dra-plugin"
         self.socket, self.rejection, self.dry_run = socket, NO_DEVICE, (201, "")
         self.loses_responses = False
+        self.hidden, self.answers, self.created_claims = ["pods"], {}, []
         self.node = {"metadata": {"name": "node-a"}, "spec": {}, "status": {"allocatable": {"cpu": "8", "memory": "32Gi"}}}
         self.objects = {
             "resourceslices": [slice_of("node-a", share_device(0, gib=12))],
@@ -45,18 +48,27 @@ class Site:
 
     def selftest(self, *arguments):
         options = cluster_parser().parse_args(["selftest", "--namespace=default", *arguments])
-        handler = partial(_Writes, self, api=ApiServer({"objects": self.objects, "hidden": ["pods"]}))
+        with self.api() as api:
+            return selftest(options, api)
+
+    @contextmanager
+    def api(self):
+        handler = partial(_Writes, self, api=ApiServer({"objects": self.objects, "hidden": self.hidden, "answers": self.answers}))
         with ThreadingUnixStreamServer(self.socket, handler) as server, ThreadPoolExecutor(8) as threads:
             threads.submit(server.serve_forever, 0.002)
             try:
                 with closing(Api(self.socket, threads, lambda: "default")) as api:
-                    return selftest(options, api)
+                    yield api
             finally:
                 server.shutdown()
 
     def create(self, resource, document):
         document["metadata"] |= {"namespace": "default", "uid": "probe"}
         self.objects[resource].append(document)
+        if resource == "resourceclaims":
+            self.created_claims.append(document)
+        if resource == "pods":
+            document["status"] = {"phase": "Pending"}
         if resource == "jobs":
             condition = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": self.rejection}
             metadata = document["metadata"] | {"labels": {"batch.kubernetes.io/job-name": document["metadata"]["name"]}}
@@ -199,6 +211,158 @@ def test_resource_of_a_device_plugin_is_full_only_if_it_has_healthy_gpus(site, h
 
     assert result.is_good == is_good
     assert result.shown[0] == (Mentions("SKIP", "no room for one nvidia.com/gpu") if is_good else Mentions("FAIL", "not start"))
+
+
+def lend(site, *, used_mib, share_gib=1, max_gib=12, desktop_mib=0, gpus=1):
+    """Leaves only a borrower on the first GPU of 12 GiB, and adds a monitor."""
+    site.objects["pods"][0]["spec"]["containers"][0]["env"] = [{"name": "VGPU_BORROWING", "value": "true"}]
+    site.objects["resourceslices"] = [slice_of("node-a", *(share_device(number, gib=12) for number in range(gpus)))]
+    site.objects["resourceclaims"] = [borrower := claim("llm", "llm", device="vgpu-0", gib=share_gib, cores=10)]
+    borrower["metadata"]["annotations"] = {"manager.nvidia.com/max-memory": f"{max_gib}Gi"}
+    site.objects["pods"].append(monitor := our_pod("monitor", node="node-a", port=9410))
+    monitor["metadata"]["namespace"] = "default"
+    sizes = {"memory_limit_bytes": share_gib << 30, "memory_max_bytes": max_gib << 30}
+    part = DeviceUsage(gpu_uuid="gpu-0000", device="vgpu-0", claim="llm", memory_used_bytes=used_mib and used_mib << 20, **sizes)
+    container = ContainerUsage(namespace="default", pod="llm", pod_uid="llm", container="main", parts=(part,))
+    used_bytes = ((used_mib or 0) + desktop_mib) << 20
+    gpu = PhysicalGpuUsage(index=0, number=0, uuid="gpu-0000", model="T4", memory_bytes=12 << 30, memory_used_bytes=used_bytes)
+    usage = encode_usage(NodeUsage(node="node-a", gpus=(gpu,), containers=(container,))).decode()
+    site.hidden = []
+    site.answers["/api/v1/namespaces/default/pods/monitor:9410/proxy/usage"] = {"status": 200, "text": usage}
+
+
+def selectors(site):
+    """The selectors of each claim that the self-test has created."""
+    requests = (created["spec"]["devices"]["requests"][0]["exactly"] for created in site.created_claims)
+    return [[selector["cel"]["expression"] for selector in request.get("selectors", ())] for request in requests]
+
+
+def test_borrowed_memory_is_skipped_with_the_flag_and_gets_no_claim(site):
+    lend(site, used_mib=10241)
+
+    result = site.selftest("--skip-if-full")
+
+    assert (result.is_good, result.document["passed"], selectors(site)) == (True, False, [])
+    assert [line for line in result.shown if "not run" not in line] == [
+        "SKIP  pod             borrowers on node-a use the GPU memory that a 2048 MiB share needs, so enforcement was not tested",
+        "PASS  short-form      a pod with manager.nvidia.com/memory is admitted in namespace default",
+        "PASS  cleanup         nothing was created",
+        "→ to test enforcement, wait until they free it; a share can be as small as --memory 1Gi (Helm: selfTest.memory=1Gi)",
+    ]
+
+
+@pytest.mark.parametrize("arguments", [(), ("node-a",), ("--compute",)])
+def test_borrowed_memory_fails_without_the_flag(site, arguments):
+    lend(site, used_mib=10241)
+
+    result = site.selftest(*arguments)
+
+    assert (result.is_good, selectors(site)) == (False, [])
+    assert result.shown[0] == Mentions("FAIL  pod", "borrowers on node-a use")
+
+
+@pytest.mark.parametrize(
+    ("used_mib", "desktop_mib", "memory", "claims"),
+    [(10240, 0, "2Gi", 1), (10241, 0, "1Gi", 1), (9216, 1024, "2Gi", 1), (9216, 1025, "2Gi", 0), (1024, 0, "11Gi", 1)],
+)
+def test_share_is_requested_if_it_fits_beside_the_loan_and_a_desktop(site, used_mib, desktop_mib, memory, claims):
+    lend(site, used_mib=used_mib, desktop_mib=desktop_mib)
+
+    site.selftest(f"--memory={memory}")
+
+    assert selectors(site) == [[]] * claims
+
+
+def test_claim_selects_the_gpus_without_a_loan_and_is_skipped_if_it_gets_none(site):
+    lend(site, used_mib=11000, gpus=3)
+    site.objects["resourceclaims"].append(claim("held", "player", device="vgpu-1", gib=11, cores=30))
+
+    result = site.selftest("--skip-if-full")
+
+    assert selectors(site) == [["""device.attributes['manager.nvidia.com'].uuid in ["gpu-0002"]"""]]
+    assert (result.is_good, result.shown[0]) == (True, Mentions("SKIP  pod", "borrowers on node-a use"))
+
+
+def test_gpu_that_is_full_without_its_loan_does_not_blame_the_borrower(site):
+    lend(site, used_mib=11500, share_gib=11)
+
+    result = site.selftest("--skip-if-full")
+
+    assert (selectors(site), result.shown[0]) == ([], Mentions("SKIP  pod", "no room for a 2048 MiB share"))
+
+
+@pytest.mark.parametrize("fault", ["tainted", "too small"])
+def test_loan_does_not_excuse_a_gpu_that_could_not_hold_the_share(site, fault):
+    lend(site, used_mib=11000)
+    site.objects["resourceslices"] = [slice_of("node-a", share_device(0, gib=12, taints=(UNHEALTHY,) * (fault == "tainted")))]
+
+    result = site.selftest("--skip-if-full", "--memory=16Gi" if fault == "too small" else "--memory=2Gi")
+
+    assert (result.is_good, result.shown[0]) == (False, Mentions("FAIL  pod"))
+
+
+@pytest.mark.parametrize(("max_gib", "claims"), [(10, 1), (11, 0)])
+@pytest.mark.parametrize("fault", ["no monitor", "no permission", "no reading"])
+def test_borrower_whose_usage_is_unknown_counts_with_its_maximum(site, fault, max_gib, claims):
+    lend(site, used_mib=None if fault == "no reading" else 100, max_gib=max_gib)
+    site.hidden = ["pods"] if fault == "no permission" else []
+    if fault == "no monitor":
+        site.objects["pods"].pop()
+
+    result = site.selftest("--skip-if-full")
+
+    assert selectors(site) == [[]] * claims
+    if not claims:
+        remedy = {"no monitor": "components/monitor", "no permission": "pods/proxy", "no reading": "doctor"}[fault]
+        assert (result.shown[0], result.shown[-1]) == (Mentions("SKIP  pod", "may use"), Mentions(remedy))
+
+
+def test_maximum_is_no_obstacle_on_a_node_that_does_not_lend(site):
+    lend(site, used_mib=None)
+    site.objects["pods"][0]["spec"]["containers"][0]["env"] = []
+
+    site.selftest()
+
+    assert selectors(site) == [[]]
+
+
+@pytest.mark.parametrize(
+    ("hidden", "used_mib", "remedy"),
+    [
+        (["resourceclaims"], 1024, None),
+        (["resourceclaims"], 1025, "permission to list resourceslices and resourceclaims"),
+        (["resourceslices"], 1025, "permission to list resourceslices and resourceclaims"),
+        (["resourceclaims", "pods"], 100, "pods/proxy"),
+    ],
+)
+def test_user_without_the_lists_tests_only_if_the_monitor_shows_no_loan(site, hidden, used_mib, remedy):
+    lend(site, used_mib=used_mib)
+    site.hidden = hidden
+
+    result = site.selftest()
+
+    assert selectors(site) == ([] if remedy else [[]])
+    if remedy:
+        assert (result.shown[0], result.shown[-1]) == (Mentions("FAIL  pod", "may use"), Mentions(remedy))
+
+
+@pytest.mark.parametrize(
+    ("gpus", "created", "message"),
+    [
+        (1, [], "borrowers on node-a use"),
+        (2, [["""device.attributes['manager.nvidia.com'].uuid in ["gpu-0001"]"""]], "timed out"),
+    ],
+)
+def test_attached_share_avoids_a_loan_too(site, gpus, created, message):
+    lend(site, used_mib=11000, gpus=gpus)
+    site.objects["limitranges"] = []
+    spec = {"nodeName": "node-a", "containers": [{"name": "probe", "image": "vgpu-dra-plugin"}]}
+    pod = {"metadata": {"namespace": "default", "name": "waiting", "uid": "7"}, "spec": spec}
+
+    with site.api() as api:
+        check = AttachRun(api, run.ProbeJob(api), node="node-a", limit_bytes=2 << 30, timeout_s=0)._attach(pod)
+
+    assert (selectors(site), check.message) == (created, Mentions(message))
 
 
 def test_job_is_deleted_although_the_response_to_its_creation_is_lost(site):

@@ -8,6 +8,7 @@ from dataclasses import replace
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.resize.policy import progress
 from vgpu_kubectl.features.selftest.job import poll
+from vgpu_kubectl.features.selftest.loans import choose_gpus
 from vgpu_kubectl.features.selftest.policy import attach_checks, attach_manifests, pod_check
 from vgpu_kubectl.features.selftest.policy.check import Check, failed, mib, passed, skipped
 from vgpu_kubectl.features.selftest.run import Run
@@ -42,7 +43,10 @@ class AttachRun(Run):
             yield from attach_checks.validate_attached(self.wait_for_probe()[1], self.limit_bytes)
 
     def _attach(self, pod: Document) -> Check:
-        name, waiting = self.job.attach(pod, self.limit_bytes), ""
+        gpus = choose_gpus(self.api, self.node or "", self.limit_bytes)
+        if gpus.obstacle and not gpus.uuids:
+            return skipped("attach", gpus.obstacle.message, gpus.obstacle.remedy)
+        name, waiting = self.job.attach(pod, self.limit_bytes, gpus.uuids), ""
         for elapsed_s in poll(self.timeout_s):
             companion = self.api.get_mine("pods", name)
             if progress.is_prepared(companion):

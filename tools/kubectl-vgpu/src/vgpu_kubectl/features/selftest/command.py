@@ -68,6 +68,8 @@ def _interrupt_on_termination() -> None:
 def _skipped_for_room(run: Run) -> Check:
     if run.are_nodes_full:
         return skipped("pod", "other pods fill the GPU nodes, so enforcement was not tested", pod_check.FULL_NODES)
+    if obstacle := run.loan_obstacle:
+        return skipped("pod", f"{obstacle.message}, so enforcement was not tested", obstacle.remedy)
     device = kinds.describe(run.scope.kind, run.limit_bytes)
     return skipped("pod", f"the GPUs are in use and have no room for {device}, so enforcement was not tested", pod_check.FULL)
 

@@ -47,10 +47,11 @@ class ProbeJob:
         job = self._create("jobs", manifests.plan_job(self.name, pod, lifetime_s=lifetime_s))
         self._create("resourceclaims", attach_manifests.plan_opt_in(job))
 
-    def attach(self, pod: Document, limit_bytes: int) -> str:
+    def attach(self, pod: Document, limit_bytes: int, gpu_uuids: tuple[str, ...] = ()) -> str:
         """Creates an extension of the Job's pod and its companion, and returns their name."""
         name = f"{self.name}-attach"
-        claim, companion = attach_manifests.plan_attachment(name, pod, limit_bytes, list(self._api.list_mine("limitranges")))
+        limit_ranges = list(self._api.list_mine("limitranges"))
+        claim, companion = attach_manifests.plan_attachment(name, pod, limit_bytes, limit_ranges, gpu_uuids)
         self._create("resourceclaims", claim)
         self._create("pods", companion)
         return name

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from vgpu_kube.documents import Document
+from vgpu_kubectl.features.doctor.policy.workload_checks import option_of
 from vgpu_kubectl.features.installation.reading import on_node
 from vgpu_kubectl.features.selftest.policy import kinds
 from vgpu_kubectl.features.selftest.policy.check import Check, failed
@@ -15,6 +16,8 @@ from vgpu_kubectl.model.installed.location import find_installation
 from vgpu_kubectl.model.installed.pool import find_outside
 from vgpu_kubectl.model.installed.workloads import LABEL, is_ours, services_of
 from vgpu_kubectl.transport.api import Api
+
+_BORROWING = "--borrowing", "VGPU_BORROWING"
 
 
 class ProbeNotRunning(Exception):
@@ -75,6 +78,12 @@ def has_service(api: Api, node: str, service: str) -> bool:
 
 def is_service_ready(api: Api, node: str, service: str) -> bool:
     return any(map(services.is_ready, _running(service, _read_pods(api, node))))
+
+
+def read_lending_nodes(api: Api, node: str) -> set[str]:
+    """Returns the nodes whose dra-plugin lends GPU memory. If `node` is not empty, it reads only that one."""
+    lenders = (pod for pod in _running("dra-plugin", _read_pods(api, node)) if option_of(pod, *_BORROWING) == "true")
+    return {name for pod in lenders if (name := pod["spec"].get("nodeName"))}
 
 
 def read_ports(api: Api, service: str, name: str) -> list[str]:

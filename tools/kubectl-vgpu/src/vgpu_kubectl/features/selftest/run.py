@@ -11,6 +11,7 @@ from vgpu_kubectl.features.diagnosis.pod import diagnose, with_diagnosis_cache
 from vgpu_kubectl.features.installation.reading import on_node
 from vgpu_kubectl.features.selftest import offers
 from vgpu_kubectl.features.selftest.job import ProbeJob, poll
+from vgpu_kubectl.features.selftest.loans import choose_gpus
 from vgpu_kubectl.features.selftest.mig_node import read_mig_checks
 from vgpu_kubectl.features.selftest.monitor import REQUEST_TIMEOUT_S, MonitorPoller
 from vgpu_kubectl.features.selftest.policy import kinds, manifests, monitor_check, pod_check, room
@@ -20,6 +21,7 @@ from vgpu_kubectl.features.selftest.policy.verdicts.device import validate_devic
 from vgpu_kubectl.features.selftest.policy.verdicts.share import validate_share
 from vgpu_kubectl.features.why.placement import Placement
 from vgpu_kubectl.features.why.reading import find_snapshot
+from vgpu_kubectl.features.why.tenant.scheduler_message import lacks_gpus
 from vgpu_kubectl.model.cluster import read_cluster
 from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.installed.workloads import LABEL
@@ -38,7 +40,7 @@ class Run:
 
     `node` is the node under test, and None until the scheduler has chosen one. If `scope` has no kind, the run sets it.
     `is_full` becomes True if the pod did not start only because other pods hold the GPUs, and `are_nodes_full` if
-    they leave it too little of the nodes' other resources.
+    they leave it too little of the nodes' other resources. `loan_obstacle` is set if borrowers keep the share off a GPU.
 
     `timeout_s` applies to the pod's start, again to the probe, and half of it to the monitor.
     """
@@ -54,6 +56,7 @@ class Run:
         self.timeout_s = timeout_s
         self.is_full = False
         self.are_nodes_full = False
+        self.loan_obstacle: Check | None = None
         self._monitor = MonitorPoller(api, timeout_s=timeout_s / 2)
         self._instance_gpu: int | None = None  # the number of the GPU on which the monitor has seen the pod's dynamic instance
 
@@ -73,6 +76,8 @@ class Run:
         kind = offers.choose_kind(self.api, node, self.scope.kind)
         is_dynamic = kind == kinds.MIG and kinds.has_placements(self.read_slices())
         self.scope = scope = replace(self.scope, kind=kind, is_dynamic=is_dynamic)
+        if scope.is_share:
+            self._avoid_loans()
         pod, log = self.start_probe(node)
         yield passed("pod", f"runs on {self.node} with {kinds.describe(scope.kind, self.limit_bytes)}")
         if scope.is_share:
@@ -88,6 +93,19 @@ class Run:
             yield self._wait_for_instance(pod)
         if scope.kind == kinds.MIG:
             yield from read_mig_checks(self.api, self.node or "")
+
+    def _avoid_loans(self) -> None:
+        """Restricts `scope` to the GPUs on which the share takes no borrowed memory.
+
+        Raises:
+            ProbeNotRunning: there is none.
+        """
+        gpus = choose_gpus(self.api, self.node or "", self.limit_bytes)
+        self.scope = replace(self.scope, gpu_uuids=gpus.uuids)
+        self.loan_obstacle = gpus.obstacle
+        if gpus.obstacle and not gpus.uuids:
+            self.is_full = True
+            raise offers.ProbeNotRunning(gpus.obstacle)
 
     def start_probe(self, node: Document | None) -> tuple[Document, str]:
         """Creates the Job for `scope`, and returns its running pod and the pod's log."""
@@ -195,6 +213,9 @@ class Run:
             return failed("pod", "; ".join(["the Job has no pod", *self.job.read_warnings()]), remedy)
         if self.scope.is_share and (unavailable := pod_check.validate_shares(self.read_slices())):
             return unavailable
+        if self.loan_obstacle and lacks_gpus(pod):
+            self.is_full = True
+            return self.loan_obstacle
         api, name = with_diagnosis_cache(self.api), pod["metadata"]["name"]
         reasons = diagnose(api, name).reasons
         if not pod["spec"].get("nodeName"):

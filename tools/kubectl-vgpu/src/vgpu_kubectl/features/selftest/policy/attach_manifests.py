@@ -6,7 +6,7 @@ from vgpu_kube.documents import Document
 from vgpu_kubectl.features.resize.policy import manifests as extensions
 from vgpu_kubectl.features.resize.policy.plan import Addition
 from vgpu_kubectl.features.resize.policy.target import Target
-from vgpu_kubectl.features.selftest.policy import manifests
+from vgpu_kubectl.features.selftest.policy import kinds, manifests
 from vgpu_kubectl.features.sizing.sizes import Size
 from vgpu_state import driver
 
@@ -24,10 +24,14 @@ def plan_opt_in(job: Document) -> Document:
     return {**manifests.plan_claim(job, 0), "spec": {"devices": {"requests": [request]}}}
 
 
-def plan_attachment(name: str, pod: Document, limit_bytes: int, limit_ranges: list[Document]) -> tuple[Document, Document]:
-    """Returns the claim and the companion, as `kubectl vgpu attach` creates them."""
+def plan_attachment(
+    name: str, pod: Document, limit_bytes: int, limit_ranges: list[Document], gpu_uuids: tuple[str, ...] = ()
+) -> tuple[Document, Document]:
+    """Returns the claim and the companion, as `kubectl vgpu attach` creates them, but for one of `gpu_uuids` if there are any."""
     target = Target(pod=pod, container=manifests.CONTAINER)
     claim = extensions.plan_claim(name, target, Addition(size=Size(limit_bytes, 1), gpu=None))
+    if gpu_uuids:
+        claim["spec"]["devices"]["requests"][0]["exactly"]["selectors"] = [kinds.select_gpus(gpu_uuids)]
     companion = extensions.plan_companion(name, target, limit_ranges=limit_ranges)
     companion["spec"]["containers"][0]["command"] = _WAIT
     return claim, companion

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from vgpu_kube import device_config, fields
+from vgpu_kube.cel.gpu_choice import GpuChoice
 from vgpu_kube.documents import Document, MutableDocument
 from vgpu_kube.mig import is_placement
 from vgpu_kubectl.features.selftest.policy.check import mib
@@ -37,13 +38,14 @@ class Scope:
 
     `kind` is empty until the user or the run has chosen one. `is_dynamic` means that the MIG device is a placement.
 
-    `strategy` is MPS or TIME_SLICE if the claim configures one.
+    `strategy` is MPS or TIME_SLICE if the claim configures one. Unless `gpu_uuids` is empty, the claim selects one of those GPUs.
     """
 
     kind: str = ""
     has_compute: bool = False
     is_dynamic: bool = False
     strategy: str = ""
+    gpu_uuids: tuple[str, ...] = ()
 
     @property
     def is_share(self) -> bool:
@@ -144,6 +146,8 @@ def adapt_claim(claim: Document, scope: Scope) -> Document:
         exactly = request["exactly"] | exactly
     if scope.is_dynamic:
         exactly["selectors"] = [{"cel": {"expression": _PLACEMENT}}]
+    if scope.gpu_uuids:
+        exactly["selectors"] = [select_gpus(scope.gpu_uuids)]
     if scope.measures_compute:
         exactly |= {"capacity": {"requests": request["exactly"]["capacity"]["requests"] | {"cores": str(COMPUTE_PERCENT)}}}
         metadata = metadata | {"annotations": {"nvidia.com/vgpu-compute-policy": "fixed"}}
@@ -152,6 +156,11 @@ def adapt_claim(claim: Document, scope: Scope) -> Document:
         parameters = {"apiVersion": device_config.API_VERSION, "kind": "GpuConfig", "sharing": _SHARING[scope.strategy]}
         devices["config"] = [{"opaque": {"driver": driver.NAME, "parameters": parameters}}]
     return {**claim, "metadata": metadata, "spec": {"devices": devices}}
+
+
+def select_gpus(uuids: tuple[str, ...]) -> Document:
+    """Returns a request's selector for any of these GPUs."""
+    return {"cel": {"expression": GpuChoice(uuids=uuids, models=()).selector}}
 
 
 def _devices(slices: Iterable[Document]) -> Iterator[tuple[str, Document]]:
