@@ -26,7 +26,7 @@ def _warning(reason: str, message: str) -> Object:
 @pytest.mark.parametrize(
     ("companion", "elapsed_s"),
     [
-        (_unschedulable(_FULL), 3),
+        (_unschedulable(_FULL), 9),  # it may have counted a neighbor twice
         ({"spec": {}, "status": {}}, 60),
         (_unschedulable("Insufficient cpu", nominatedNodeName="node-a"), 60),
         (_unschedulable('could not find ResourceClaim "default/more"'), 60),
@@ -63,7 +63,7 @@ def test_transient_prepare_error_is_shown_and_awaited() -> None:
 )
 def test_rejection_ends_the_wait(companion: Object, events: list[Object], message: str) -> None:
     with pytest.raises(Rejected, match=message):
-        describe_wait(companion, events, elapsed_s=4, no_room="full")
+        describe_wait(companion, events, elapsed_s=10, no_room="full")
 
 
 @pytest.mark.parametrize(("status", "expected"), [("True", True), ("False", False)])

@@ -9,13 +9,14 @@ from vgpu_kube import extension
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.resize.policy import capacity
 from vgpu_kubectl.features.resize.policy.obstacles import ExtensionRejected
+from vgpu_kubectl.features.why.tenant.scheduler_message import NO_ROOM
 from vgpu_kubectl.model.events import latest_warnings
 from vgpu_kubectl.model.objects.conditions import find_condition, is_true
 from vgpu_kubectl.transport.errors import Rejected
 
-# The scheduler's backoff is 1 s at first, and a claim that was just released may still be in its cache.
-_UNSCHEDULABLE_S = 4.0
-_NO_ROOM = "cannot allocate all claims"
+# The scheduler may still count a released claim, or count a new neighbor twice. In the second case it retries once kubelet has
+# reached that pod and dra-plugin has annotated a ResourceSlice, which it does up to 2 s later.
+_UNSCHEDULABLE_S = 10.0
 _CLAIM_NOT_CACHED = re.compile(r"could not find ResourceClaim|resourceclaim\S* \S+ not found")
 _UNKNOWN_CONFIG = re.compile(r"opaque\.parameters\.(apiVersion|kind) is ")
 
@@ -46,9 +47,9 @@ def describe_wait(companion: Document, events: Sequence[Document], *, elapsed_s:
     is_transient = companion["status"].get("nominatedNodeName") or _CLAIM_NOT_CACHED.search(message)
     if condition.get("reason") == "Unschedulable" and elapsed_s >= _UNSCHEDULABLE_S and not is_transient:
         raise ExtensionRejected(
-            no_room if no_room and _NO_ROOM in message else f"the companion pod cannot be scheduled: {message}"
+            no_room if no_room and NO_ROOM in message else f"the companion pod cannot be scheduled: {message}"
         )
-    return "waiting for the scheduler" + (f": {message}" if message and _NO_ROOM not in message else "")
+    return "waiting for the scheduler" + (f": {message}" if message and NO_ROOM not in message else "")
 
 
 def _check_accepted(node: str, events: Sequence[Document]) -> None:
