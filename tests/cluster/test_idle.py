@@ -24,7 +24,10 @@ def vgpu(processes: VgpuCluster) -> VgpuCluster:
 @pytest.mark.timeout(_IDLE_S + 600)
 def test_nothing_is_written_while_a_pod_runs_and_nothing_changes(namespace: Namespace) -> None:
     vgpu = namespace.vgpu
+    earlier = len(vgpu.writes())
     namespace.run(pod(namespace.template(claim_spec(request("gpu", memory="8Gi", cores="30")))))
+    if vgpu.cluster.version < "v1.38":
+        wait_until(lambda: "update" in _verbs_of_slices(vgpu.writes()[earlier:]), "a slice is annotated for the new share")
     before = vgpu.writes()
 
     for _ in range(3):
@@ -32,7 +35,11 @@ def test_nothing_is_written_while_a_pod_runs_and_nothing_changes(namespace: Name
     time.sleep(_IDLE_S)  # real time: VGPU_IDLE_S=600 extends the observation by ten minutes
 
     assert [_line(event) for event in vgpu.writes()[len(before) :]] == []
-    assert ("create", "resourceslices") in {(event["verb"], event["objectRef"]["resource"]) for event in before}
+    assert "create" in _verbs_of_slices(before)
+
+
+def _verbs_of_slices(events: list[Object]) -> set[str]:
+    return {event["verb"] for event in events if event["objectRef"]["resource"] == "resourceslices"}
 
 
 def _resync(vgpu: VgpuCluster) -> None:

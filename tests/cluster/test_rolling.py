@@ -15,7 +15,7 @@ from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.burst import Burst
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster
+from vgpu_testkit.cluster.vgpu.services import SLICES, VgpuCluster
 from vgpu_testkit.containerd.vgpu_node import Slice, by_all_pids
 
 
@@ -25,13 +25,11 @@ def vgpu(processes: VgpuCluster) -> VgpuCluster:
 
 
 @pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL], ids=["terminated", "killed"])
-def test_no_pod_is_stuck_and_no_slice_is_written_while_the_services_are_replaced(
-    namespace: Namespace, end: signal.Signals
-) -> None:
+def test_no_pod_is_stuck_and_no_slice_changes_while_the_services_are_replaced(namespace: Namespace, end: signal.Signals) -> None:
     vgpu = namespace.vgpu
     lasting = namespace.run(pod(namespace.template(claim_spec(request("gpu", memory="8Gi", cores="30")))))
     namespace.seen(lasting)
-    of_slices = len(_writes_of_slices(vgpu))
+    of_slices, generations = len(_writes_of_slices(vgpu)), _generations(vgpu)
     burst = Burst(namespace)
     burst.create(3)
     wait_until(lambda: len(vgpu.claims()) > 1, "the first claim of the burst is prepared")
@@ -45,8 +43,9 @@ def test_no_pod_is_stuck_and_no_slice_is_written_while_the_services_are_replaced
     fates = burst.fates()
     assert [fate.story for fate in fates if fate.kind == "stuck"] == []
     assert burst.wrong_limits() == []
-    # Neither a write of ours nor kubelet's, which wipes the slices of a driver that it has not seen for 30 s.
-    assert _writes_of_slices(vgpu)[of_slices:] == []
+    # New shares change only an annotation. kubelet would wipe the slices of a driver that it has not seen for 30 s.
+    assert [write for write in _writes_of_slices(vgpu)[of_slices:] if write["verb"] != "update"] == []
+    assert _generations(vgpu) == generations
     assert list(namespace.slices_now(lasting).values()) == [Slice(memory_bytes=8 * GIB, cores_percent=30)]
     (pid,) = namespace.processes(lasting)
     wait_until(lambda: namespace.recorded(lasting) == by_all_pids([pid]), "the PID list holds the lasting process only")
@@ -99,6 +98,11 @@ def _count_stops(daemon: Daemon) -> int:
 
 def _registration_sockets(vgpu: VgpuCluster) -> list[str]:
     return [path.name for path in (vgpu.cluster.kubelet_root / "plugins_registry").iterdir()]
+
+
+def _generations(vgpu: VgpuCluster) -> dict[str, int]:
+    """Returns the generation of each slice by its UID. Only a change of the spec increments it."""
+    return {stored["metadata"]["uid"]: stored["metadata"]["generation"] for stored in vgpu.cluster.api.get(SLICES)["items"]}
 
 
 def _writes_of_slices(vgpu: VgpuCluster) -> list[Object]:

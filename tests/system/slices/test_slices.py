@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from vgpu_simulator import polling
+from vgpu_simulator.node.manifests import Manifest, Share
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.api.slice_gates import Gates
 from vgpu_testkit.dra.bench import DraBench
@@ -27,6 +28,17 @@ async def test_gpus_are_published_once_and_again_by_no_restart(bench: DraBench, 
     assert server.writes == 9
     assert bench.dra.stop() == 0
     assert len(server.slices) == 9
+
+
+async def test_new_share_annotates_a_slice(bench: DraBench, server: ApiServer) -> None:
+    claim = Manifest(name="web", shares=(Share(request="gpu", device="vgpu-3"),))
+    server.claims.put(claim.document())
+    await bench.start()
+
+    await bench.prepare(claim)
+
+    await server.until(lambda: server.count("update") == 1)
+    assert list(server.slices[0]["metadata"]["annotations"]) == ["manager.nvidia.com/retry"]
 
 
 async def test_an_operators_ratios_and_mig_devices_are_published(bench: DraBench, server: ApiServer) -> None:

@@ -115,7 +115,14 @@ class App:
         consumers = ClaimConsumers(pods, self._workers)
         lookup = ClaimLookup(source, self._peers.mode, consumers, plane, self._gpus, health=self._health.current)
         admit = ShareAdmission(ledger=state.ledger, lender=self._lender, pods=pods, clock=boottime.boottime_s).admit
-        dra = ClaimCallHandler(state.claims, lookup, self._calls, after_removal=state.housekeeping.empty_trash_soon, admit=admit)
+        dra = ClaimCallHandler(
+            state.claims,
+            lookup,
+            self._calls,
+            after_removal=state.housekeeping.empty_trash_soon,
+            on_new_claim=(lambda _: None) if plane is None else plane.wakeup.note_allocation,
+            admit=admit,
+        )
         reports = HealthReports(self._health, self._gpus.inventory, pool=settings.node_name)
         self._left_open = InheritableSockets(settings.deposit)
         self._successors = HandoverService(self._left_open)

@@ -51,6 +51,7 @@ class Publishing:
     """A running publisher. `inventory` is what the node has, None while its GPUs are not known."""
 
     server: ApiServer
+    api: ApiSlices
     metrics: Metrics
     inventory: Inventory | None
     taints: Taints = field(default_factory=dict)
@@ -110,8 +111,8 @@ async def publishing(
             return client.ApiClient(client.Configuration(host=address))
 
         api = KubeApi(connect)
-        bench = Publishing(server, metrics, inventory)
-        bench.publisher = SlicePublisher(ApiSlices(api, NODE), bench.offer, metrics, node=NODE, pace=pace)
+        bench = Publishing(server, ApiSlices(api, NODE), metrics, inventory)
+        bench.publisher = SlicePublisher(bench.api, bench.offer, metrics, node=NODE, pace=pace)
         serving = asyncio.get_running_loop().create_task(bench.publisher.serve())
         try:
             yield bench

@@ -56,13 +56,14 @@ class ClaimCallHandler:
     `admit` raises NotReady while the memory of a prepared claim is not free.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the callbacks are keyword-only
         self,
         claims: PreparedClaims,
         lookup: ClaimLookup,
         calls: Calls,
         *,
         after_removal: Callable[[], None],
+        on_new_claim: Callable[[Allocation], None] = lambda _: None,
         admit: Callable[[ClaimRecord], Awaitable[None]] | None = None,
     ) -> None:
         self._admit = admit
@@ -70,6 +71,7 @@ class ClaimCallHandler:
         self._lookup = lookup
         self._calls = calls
         self._after_removal = after_removal
+        self._on_new_claim = on_new_claim
 
     async def prepare_all(self, asked: list[Any]) -> dict[str, ClaimRecord | str]:
         """Prepares each claim. Returns its record or its error message, by claim UID.
@@ -97,6 +99,7 @@ class ClaimCallHandler:
                 self._calls.recorder.claim(ref, Reason.POLICY_UNKNOWN, remark)
             assignment = THROUGH_NRI
             if not self._claims.keeps_record(allocation):
+                self._on_new_claim(allocation)
                 timeout_message = f"claim {ref}: NVML did not respond"
                 await self._retry_until(
                     lambda: self._lookup.refresh_idle_gpus(allocation), timeout_message, deadline_s=deadline_s

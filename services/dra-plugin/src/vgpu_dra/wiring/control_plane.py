@@ -26,6 +26,7 @@ from vgpu_dra.slices.policy.dynamic_mig import MIG_MANAGER_LABEL
 from vgpu_dra.slices.policy.slice_documents import Document
 from vgpu_dra.slices.publisher import SlicePublisher
 from vgpu_dra.slices.stack_check import StackCheck
+from vgpu_dra.slices.wakeup import SchedulerWakeup
 from vgpu_dra.startup_taint.policy import ServicesStatus
 from vgpu_dra.startup_taint.remover import StartupTaintRemover
 from vgpu_dra.usage.publisher import UsagePublisher
@@ -72,6 +73,7 @@ class ControlPlane:
         self._publisher = SlicePublisher(self._slices, offer.devices, metrics, node=node, on_listed=offer.retirement.recover)
         self._stacks = StackCheck(self._slices, offer, self._publisher, plugin_devices)
         self._has_access = False
+        self.wakeup = SchedulerWakeup(self._slices, metrics)
         self.pool_preview = None if pool is None else pool.preview
         self.claims = ApiClaims(self._api)
         self.pods = ApiPods(self._api)
@@ -172,6 +174,7 @@ class ControlPlane:
                 await self._stacks.refresh()
                 running.create_task(self._publisher.serve(), name="slices")
                 running.create_task(self._stacks.serve(), name="other stacks")
+                running.create_task(self.wakeup.serve(), name="scheduler wake-up")
         finally:
             await self._api.close()
 
