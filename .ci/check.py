@@ -22,10 +22,16 @@ _PYTHON = " ".join(map(_ARCHITECTURE, ("tree", "wording")))
 _PRODUCT = (
     f"{_PYTHON} {_MANUAL} {_ARCHITECTURE('advice')} tests/compatibility/test_surface.py tests/compatibility/test_python_names.py"
 )
+_OPTIONS = (
+    "tests/unit/daemon/test_options.py tests/unit/device/settings/test_command_line.py "
+    "tests/unit/dra/test_config.py tests/unit/monitor/test_config.py tests/unit/webhook/test_config.py"
+)
 
 # For the paths that start with a key: the nearest tests, and the steps of .ci/run that have slower ones. The first match counts.
-# Any other path, such as `shared` or the test kit, selects all of `make test`.
+# Any other path, such as the rest of `shared` or the test kit, selects all of `make test`.
 _AFFECTED = {
+    # Each service's flags are declared here. The service that reads a new one has its own row.
+    "shared/daemon/src/vgpu_daemon/options.py": (f"{_PRODUCT} {_OPTIONS}", "test cluster"),
     "services/controller/": (f"{_PRODUCT} tests/unit/controller", "cluster autoscalers"),
     "services/device-plugin/": (f"{_PRODUCT} tests/unit/device", "test cluster"),
     "services/dra-plugin/": (
@@ -43,6 +49,7 @@ _AFFECTED = {
     "tools/hardware-check/": (f"{_PRODUCT} tests/unit/demo", "pip"),
     "deploy/": ("tests/architecture tests/compatibility/test_surface.py", "render prometheus images cluster"),
     "docs/": (_PAGES, "render cluster"),
+    "changelogs/": (f"{_PAGES} tests/compatibility/test_versions.py", ""),
     "benchmarks/": (f"{_PYTHON} tests/unit/placement", "benchmarks cluster"),
     ".ci/": (f"{_PYTHON} {_ARCHITECTURE('ci')} {_ARCHITECTURE('check')}", ""),
     ".github/": (f"{_ARCHITECTURE('ci')} {_ARCHITECTURE('release_workflow')}", ""),

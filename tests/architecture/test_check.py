@@ -21,6 +21,19 @@ def test_change_in_a_service_selects_its_tests_and_the_rules_of_the_tree():
     assert (selection.slower, selection.unknown, selection.renders) == ({"test", "containerd"}, [], False)
 
 
+def test_new_flag_selects_the_tests_of_options_and_of_its_service():
+    changed = """
+        shared/daemon/src/vgpu_daemon/options.py services/monitor/src/vgpu_monitor/config.py
+        docs/reference/flags.md tests/compatibility/surface/flags.txt CHANGELOG.md
+    """
+
+    selection = check.select(changed.split())
+
+    assert (selection.unknown, selection.renders) == ([], False)
+    assert {test for test in selection.tests if not test.endswith(".py")} == {"tests/unit/monitor"}
+    assert {"tests/unit/daemon/test_options.py", "tests/compatibility/test_surface.py"} < selection.tests
+
+
 @pytest.mark.parametrize(
     "path",
     ["shared/kube/src/vgpu_kube/api.py", "tests/support/vgpu_testkit/helm.py", "tests/unit/conftest.py", "services/new/app.py"],
