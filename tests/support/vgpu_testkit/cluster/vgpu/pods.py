@@ -252,13 +252,13 @@ class Namespace:
         Raises:
             NotSettled: something is left after two minutes.
         """
-        api = self.vgpu.cluster.api
         delete_pods(self.vgpu.cluster)
         # Kubernetes' own Events would pile up, and every poll for an Event reads them all.
-        for collection in (CLAIMS, TEMPLATES, f"{_EVENTS}?fieldSelector=reportingComponent!%3Dvgpu-dra-plugin"):
-            api.delete(collection)
-        for collection in (PODS, CLAIMS, TEMPLATES):
-            wait_until(partial(self._is_empty, collection), f"nothing at {collection}", timeout_s=_GONE_S)
+        self.vgpu.cluster.api.delete(f"{_EVENTS}?fieldSelector=reportingComponent!%3Dvgpu-dra-plugin")
+        wait_until(lambda: not self.pods(), "the pods are gone", timeout_s=_GONE_S)
+        # The webhook recreates the template of a pod that exists, and creates one for a deleted Job's last attempt at a pod.
+        for collection in (CLAIMS, TEMPLATES):
+            wait_until(partial(self._delete_all, collection), f"nothing at {collection}", timeout_s=_GONE_S)
         left: list[str] = []
 
         def is_clean() -> bool:
@@ -272,7 +272,9 @@ class Namespace:
         finally:
             assert left == []
 
-    def _is_empty(self, collection: str) -> bool:
+    def _delete_all(self, collection: str) -> bool:
+        """Returns whether the collection is empty afterwards."""
+        self.vgpu.cluster.api.delete(collection)
         return not self.vgpu.cluster.api.get(collection)["items"]
 
 
