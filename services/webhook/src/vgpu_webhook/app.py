@@ -21,6 +21,7 @@ from vgpu_kube.cluster.leader import Election
 from vgpu_kube.connection import KubeApi, connect
 from vgpu_webhook import config
 from vgpu_webhook.admission import AdmissionHandler
+from vgpu_webhook.budgets.backlog import Backlog
 from vgpu_webhook.budgets.gpus import KnownGpus
 from vgpu_webhook.budgets.reservations import Reservations
 from vgpu_webhook.budgets.retries import Retries
@@ -82,6 +83,7 @@ class App:
         self._budget_cache = UsageCache(self._api, self._cluster, self._amount_of)
         self._retries = Retries(self._api, self._cluster, self._budget_cache, self._amount_of)
         self._recovery = Recovery(self._api, is_ready=lambda: self._fault() is None, retry_claims=self._retries.adopt)
+        self._backlog = Backlog(self._retries, self._recovery.retry_workload)
         self._identity = f"{socket.gethostname()}_{settings.listen}"
         self._election = Election(self._api, namespace=settings.namespace, name="vgpu-node-hints", identity=self._identity)
         self._hints = NodeHints(self._api, self._cluster, self._election, self._metrics)
@@ -121,13 +123,14 @@ class App:
         legacy_quota = QuotaValidator(self._api, self._quota_usage, self._quota_status, self._config.namespace)
         short_quota = QuotaValidator(self._api, self._short_usage, self._short_status, self._config.namespace)
         spreading = ShareSpreading(self._api, self._cluster, self._config.gpu_policy, legacy_domain=self._config.old_names.domain)
+        pods = partial(self._pods.judge_new_pod, planners=(self._short_form.plan_templates, self._old_names.plan_templates))
         return {
             "claims": claims,
             "nvidia-claims": ClaimTranslation(self._cluster),
             "memory-budget": budgets,
             "cores-budget": budgets,
             "reservations": self._pods.judge_reservation,
-            "pods": partial(self._pods.judge_new_pod, planners=(self._short_form.plan_templates, self._old_names.plan_templates)),
+            "pods": partial(self._backlog.validate_new_pod, pods),
             "workloads": self._pods.judge_workload,
             "metadata": metadata,
             "old-names": self._old_names.judge,
@@ -169,6 +172,7 @@ class App:
                 "short form": self._short_form.serve(self._short_status.is_installed),
                 "short-form quotas": self._short_status.serve(),
                 "retries": self._retries.serve(),
+                "backlog": self._backlog.serve(),
                 "recovery": self._recovery.recover(),
                 "reviews": self._serve_reviews(listener),
             }

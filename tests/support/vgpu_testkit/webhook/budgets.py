@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 
 from vgpu_kube.budgets import claim_amount
 from vgpu_kube.connection import KubeApi
 from vgpu_testkit.webhook.bench import Bench
-from vgpu_testkit.webhook.objects import creation, update
-from vgpu_testkit.webhook.queues import allocated_to, gated, generated, pending_pod, released
+from vgpu_testkit.webhook.objects import creation, template_of, update
+from vgpu_testkit.webhook.queues import allocated_to, budget_namespace, gated, generated, pending_pod, released, share
 from vgpu_testkit.webhook.slices import Object
+from vgpu_webhook.budgets.backlog import Backlog
 from vgpu_webhook.budgets.gpus import KnownGpus
 from vgpu_webhook.budgets.reservations import Reservations
 from vgpu_webhook.budgets.retries import Retries
@@ -21,6 +23,12 @@ from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.recovery.service import Recovery
 
 CLAIM_CONTROLLER = "system:serviceaccount:kube-system:resource-claim-controller"
+_RETRY = "manager.nvidia.com/retry"
+
+
+class RetryingReplica(NamedTuple):
+    validator: BudgetValidator
+    backlog: Backlog
 
 
 async def start_replica(
@@ -39,15 +47,17 @@ async def start_replica(
     )
 
 
-async def start_retrying_replica(bench: Bench) -> BudgetValidator:
+async def start_retrying_replica(bench: Bench) -> RetryingReplica:
     """A replica that also retries waiting pods in their order, and what was rejected before it started."""
     view = ClusterView(bench.api)
     amount_of = partial(claim_amount, gpus=KnownGpus(view))
     cache = UsageCache(bench.api, view, amount_of)
     retries = Retries(bench.api, view, cache, amount_of)
     recovery = Recovery(bench.api, is_ready=lambda: view.fault is None, retry_claims=retries.adopt)
-    await bench.start({**view.background(), "budgets": cache.serve(), "retries": retries.serve(), "recovery": recovery.recover()})
-    return BudgetValidator(
+    backlog = Backlog(retries, recovery.retry_workload)
+    work = {"budgets": cache.serve(), "retries": retries.serve(), "backlog": backlog.serve(), "recovery": recovery.recover()}
+    await bench.start({**view.background(), **work})
+    validator = BudgetValidator(
         bench.api,
         Reservations(bench.api, "vgpu-manager", lambda: bench.time.now_s),
         amount_of,
@@ -56,6 +66,7 @@ async def start_retrying_replica(bench: Bench) -> BudgetValidator:
         cache=cache,
         find_overtaken=retries.find_overtaken,
     )
+    return RetryingReplica(validator, backlog)
 
 
 class Lab:
@@ -95,3 +106,51 @@ class Lab:
     def open_gates(self, *pods: str) -> None:
         for pod in pods:
             self.server.put("pods", released(self.server.get("pods", pod, "lab")))
+
+
+class Team(Lab):
+    """A budget of 100 GiB, which the claim `running` fills. The template `gN` requests N GiB."""
+
+    def __init__(self, bench: Bench) -> None:
+        super().__init__(bench)
+        self._bench = bench
+        self._created = 0
+        self._seen = 0
+        self.server.put("namespaces", budget_namespace(100))
+        self.server.put("resourceclaims", share("running", 100))
+        for gib in (10, 50, 60):
+            self.server.put("resourceclaimtemplates", template_of(share(f"g{gib}", gib)))
+
+    def add(self, name: str, *templates: str, priority: int = 0) -> Object:
+        """Creates a pod that is a second younger than the last."""
+        pod = pending_pod(name, *templates)
+        self._created += 1
+        pod["metadata"]["creationTimestamp"] = f"2027-01-01T00:{self._created // 60:02}:{self._created % 60:02}Z"
+        pod["spec"]["priority"] = priority
+        return self.server.put("pods", pod)
+
+    def free(self, gib: int = 100) -> None:
+        self.server.delete("resourceclaims", "running", "lab")
+        if gib < 100:
+            self.server.put("resourceclaims", share("rest", 100 - gib))
+
+    async def attempt(self, name: str) -> tuple[str, ...]:
+        """Does what Kubernetes does for a pod with one template."""
+        pod = self.server.get("pods", name, "lab")
+        entry = pod["spec"]["resourceClaims"][0]["name"]
+        if not (rejections := await self.create(generated(name, entry, int(entry[1:])))):
+            pod["status"]["resourceClaimStatuses"] = [{"name": entry, "resourceClaimName": f"{name}-{entry}"}]
+            self.server.put("pods", pod)
+        return rejections
+
+    async def retried(self, seconds: float = 0.5) -> list[str]:
+        """Lets the time pass, and returns the pods whose annotation has changed since the last call."""
+        await self._bench.time.advance(seconds)
+        changes = dict.fromkeys(
+            (pod["metadata"]["name"], pod["metadata"]["annotations"][_RETRY])
+            for pod in self.server.versions("pods")
+            if "annotations" in pod["metadata"]
+        )
+        new = list(changes)[self._seen :]
+        self._seen = len(changes)
+        return [name for name, _ in new]

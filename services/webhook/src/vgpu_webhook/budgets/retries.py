@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from functools import cache, partial
 
 import structlog
@@ -61,6 +61,16 @@ class Retries:
             return None
         overtaken = self._queues[namespace].find_overtaken(pod, room)
         return overtaken.name if overtaken else None
+
+    def has_sibling(self, namespace: str, pod: WaitingPod) -> bool:
+        """Whether a pod of the same controller waits."""
+        return namespace in self._queues and self._queues[namespace].has_sibling(pod)
+
+    def select_admitted(self, namespace: str, new_pods: Sequence[WaitingPod]) -> Sequence[WaitingPod]:
+        """Returns those of the pods for which the budget or its queue has room."""
+        if not self._with_budget(namespace) or (room := self._room(namespace)) is None:
+            return new_pods
+        return self._queues.get(namespace, Queue()).select_admitted(new_pods, room)
 
     async def adopt(self, namespaces: Collection[str]) -> None:
         """Retries the waiting pods of these namespaces even without a budget, until none is left."""

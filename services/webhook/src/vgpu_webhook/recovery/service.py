@@ -52,27 +52,7 @@ class Recovery:
         except Exception:  # noqa: BLE001 - this must not stop the reviews, and Kubernetes retries later anyway
             _log.exception("what was rejected during an outage cannot be retried")
 
-    async def _retry_workloads(self) -> None:
-        workloads = sorted(subject for subject in await self._find_subjects(POD_REJECTED) if subject.is_workload)
-        for pause_s in _PAUSES_S:
-            await asyncio.sleep(pause_s)
-            workloads = [workload for workload in workloads if await self._retry(workload)]
-
-    async def _find_subjects(self, reason: str) -> set[Subject]:
-        """Returns the objects of our Events with this reason. It waits for an unavailable API server."""
-        pauses_s = backoff.delays_s()
-        while True:
-            subjects: set[Subject] = set()
-            try:
-                async with aclosing(self._api.pages("/api/v1/events", query={"fieldSelector": f"reason={reason}"})) as pages:
-                    async for page in pages:
-                        subjects.update(filter(None, map(read_subject, page.get("items") or ())))
-            except (ApiUnavailable, ApiExpired):
-                await asyncio.sleep(next(pauses_s))
-            else:
-                return subjects
-
-    async def _retry(self, workload: Subject) -> bool:
+    async def retry_workload(self, workload: Subject) -> bool:
         """Retries the workload if it lacks pods, and returns whether it may need another retry."""
         try:
             document = await self._api.request("GET", f"{workload.path}/status")
@@ -88,3 +68,23 @@ class Recovery:
             _log.warning("a workload whose pods were rejected cannot be retried", path=workload.path, reason=str(exc))
             return False
         return True
+
+    async def _retry_workloads(self) -> None:
+        workloads = sorted(subject for subject in await self._find_subjects(POD_REJECTED) if subject.is_workload)
+        for pause_s in _PAUSES_S:
+            await asyncio.sleep(pause_s)
+            workloads = [workload for workload in workloads if await self.retry_workload(workload)]
+
+    async def _find_subjects(self, reason: str) -> set[Subject]:
+        """Returns the objects of our Events with this reason. It waits for an unavailable API server."""
+        pauses_s = backoff.delays_s()
+        while True:
+            subjects: set[Subject] = set()
+            try:
+                async with aclosing(self._api.pages("/api/v1/events", query={"fieldSelector": f"reason={reason}"})) as pages:
+                    async for page in pages:
+                        subjects.update(filter(None, map(read_subject, page.get("items") or ())))
+            except (ApiUnavailable, ApiExpired):
+                await asyncio.sleep(next(pauses_s))
+            else:
+                return subjects

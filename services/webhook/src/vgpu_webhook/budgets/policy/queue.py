@@ -2,19 +2,21 @@
 
 Pods get their *turn* by priority, then by age. One that does not fit is passed over. A turn holds room against later pods, but
 admits nothing: the claims are still validated. Pods with the same templates form a *line*. Only the front of each line is read,
-so the cost does not depend on the number of waiting pods.
+so the cost of a turn does not depend on the number of waiting pods.
 """
 
 from __future__ import annotations
 
 import heapq
 from bisect import bisect_left, insort
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import filterfalse, islice
 from operator import attrgetter
 from typing import NamedTuple
 
+from vgpu_kube import fields
 from vgpu_kube.budgets import Amount, GpuBudget, UnscheduledPod, read_unscheduled_pod
 from vgpu_kube.cluster.kept import version_of
 from vgpu_kube.documents import Document
@@ -24,6 +26,9 @@ _MOST_TURNS = 32  # for each line at a time
 # Something else can reject a claim, such as a ResourceQuota. A line with a turn unused for this long stalls, and holds no room.
 _HOLD_S = 15.0
 _RETRY_S, _STALLED_RETRY_S = 2.0, 10.0
+# How many pods may lack room before a controller's further pods are denied, and before its first one is. The difference keeps
+# places for other workloads behind a large one.
+_MOST_WAITING, _MOST_WAITING_FOR_FIRST = _MOST_TURNS, 2 * _MOST_TURNS
 
 _RANK = attrgetter("rank")
 
@@ -38,12 +43,16 @@ class Need(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WaitingPod(UnscheduledPod):
-    """An unscheduled pod for which Kubernetes has yet to generate a claim. The lowest `rank` goes first."""
+    """An unscheduled pod for which Kubernetes has yet to generate a claim. The lowest `rank` goes first.
+
+    `controller` is the UID of the object that controls it, or "".
+    """
 
     name: str
     version: int
     rank: tuple[int, str, str]
     need: Need
+    controller: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,6 +70,7 @@ class Queue:
 
     def __init__(self) -> None:
         self._lines: dict[Need, _Line] = {}
+        self._controllers = Counter[str]()
 
     def __bool__(self) -> bool:
         return bool(self._lines)
@@ -75,10 +85,14 @@ class Queue:
         if before is not None:
             line = self._lines[before.need]
             del line.pods[bisect_left(line.pods, before.rank, key=_RANK)]
+            self._controllers[before.controller] -= 1
+            if not self._controllers[before.controller]:
+                del self._controllers[before.controller]
             if now is None:
                 line.note_progress()
         if now is not None:
             insort(self._lines.setdefault(now.need, _Line()).pods, now, key=_RANK)
+            self._controllers[now.controller] += 1
         if before is not None and not self._lines[before.need].pods:
             del self._lines[before.need]
 
@@ -90,12 +104,45 @@ class Queue:
             return None
         return ahead[0].pod
 
+    def has_sibling(self, pod: WaitingPod) -> bool:
+        """Whether a pod of the same controller waits."""
+        return pod.controller in self._controllers
+
+    def select_admitted(self, new_pods: Sequence[WaitingPod], room: Room) -> list[WaitingPod]:
+        """Returns those of the pods that may be created now, by priority and then in the given order.
+
+        A pod is left out if the pods ahead leave it no room, and enough of them lack room themselves. That never applies to a
+        member of a PodGroup: two incomplete groups could each hold what the other needs.
+        """
+        admitted, new = [], set(new_pods)
+        used, lacking, too_large = room.used, 0, set[Need]()
+        # Of two pods with one priority, the merge takes the waiting one first.
+        for pod in heapq.merge(self._competing(new_pods, room), sorted(new_pods, key=_urgency), key=_urgency):
+            amount = room.amount_of(pod.need) or Amount()
+            if pod.need not in too_large and _fits(amount, used, room.budget):
+                used += amount
+            else:
+                too_large.add(pod.need)
+                most = _MOST_WAITING if self.has_sibling(pod) else _MOST_WAITING_FOR_FIRST
+                if pod in new and lacking >= most and not pod.need.group:
+                    continue
+                lacking += 1
+            if pod in new:
+                admitted.append(pod)
+        return admitted
+
     def advance(self, room: Room, now_s: float) -> list[WaitingPod]:
         """Records whose turn it is, and returns the pods to retry now, in their order. Call it often while it `has_turns`."""
         fitting: dict[Need, list[WaitingPod]] = {need: [] for need in self._lines}
         for turn in self._plan_turns(room):
             fitting[turn.pod.need].append(turn.pod)
         return sorted((pod for need, line in self._lines.items() for pod in line.advance(fitting[need], room, now_s)), key=_RANK)
+
+    def _competing(self, new_pods: Sequence[WaitingPod], room: Room) -> Iterator[WaitingPod]:
+        """Returns the pods that need room, in their order. A stalled line holds none, but its own new pods stand behind it."""
+        needs = {pod.need for pod in new_pods}
+        lines = (line.pods for need, line in self._lines.items() if not need.is_gated and (need in needs or not line.is_stalled))
+        return filterfalse(room.has_claims, heapq.merge(*lines, key=_RANK))
 
     def _plan_turns(self, room: Room) -> Iterator[_Turn]:
         """Yields the pods that fit together, in their order."""
@@ -125,6 +172,7 @@ def read_pod(pod: Document) -> UnscheduledPod:
         version=version_of(pod),
         rank=(-spec.get("priority", 0), metadata.get("creationTimestamp", ""), metadata["name"]),
         need=Need(templates, unscheduled.was_gated, group_name(pod)),
+        controller=(fields.controller(pod) or {}).get("uid", ""),
     )
 
 
@@ -181,6 +229,10 @@ class _Line:
         due = [pod for pod in fitting if pod.uid not in self.retried]
         self.retried = frozenset(pod.uid for pod in fitting)
         return due
+
+
+def _urgency(pod: WaitingPod) -> int:
+    return pod.rank[0]
 
 
 def _fits(amount: Amount, used: Amount, budget: GpuBudget) -> bool:

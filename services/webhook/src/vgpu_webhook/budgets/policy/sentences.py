@@ -46,6 +46,14 @@ def explain_held(namespace: str, pod: str) -> str:
     )
 
 
+def explain_backlog(namespace: str) -> str:
+    """Returns the error for a pod that stays in its controller. Argo Workflows retries only if it says "exceeded quota"."""
+    return (
+        f"exceeded quota (the GPU budget of namespace {namespace}): enough pods already wait for it; this pod's controller "
+        "creates it when some of them have started"
+    )
+
+
 def explain_failure(namespace: str, cause: Exception) -> str:
     return f"the GPU budget of namespace {namespace} cannot be evaluated: {cause}"
 
