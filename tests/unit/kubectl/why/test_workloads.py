@@ -13,8 +13,10 @@ from vgpu_testkit.kubectl.documents import Object
 from vgpu_testkit.kubectl.in_process import json_output
 from vgpu_testkit.kubectl.tenant import NO_ROOM, Tenant
 from vgpu_testkit.messages import Mentions
+from vgpu_webhook.budgets.policy.sentences import explain_backlog
 
 REJECTED = 'Error creating: admission webhook "short-form.manager.nvidia.com" denied the request: did you mean 8Gi?'
+BACKLOG = f'Error creating: admission webhook "pods.manager.nvidia.com" denied the request: {explain_backlog("default")}'
 
 
 def test_kinds_have_the_forms_of_kubectl() -> None:
@@ -92,6 +94,28 @@ def test_rejection_is_explained_without_a_pod(tenant: Tenant, kind: str, backoff
             Mentions(backoff, f"annotate {kind.lower()}/x"),
         ],
     }
+
+
+def test_workload_behind_a_long_queue_for_the_budget_is_told_that_its_pods_come_by_themselves(tenant: Tenant) -> None:
+    tenant.warn(tenant.workload("Job", "sweep", 8), "FailedCreate", BACKLOG)
+
+    assert tenant.why("Job/sweep") == [
+        "so many pods wait for the GPU budget of its namespace that this workload's missing pods are not created yet; its "
+        "controller creates them as the others start",
+        "to start it sooner, stop or shrink other pods, or ask an administrator to raise the budget",
+    ]
+
+
+def test_waiting_pod_of_a_burst_is_explained_before_those_that_are_not_created(tenant: Tenant) -> None:
+    job = tenant.workload("Job", "sweep", 25, parallelism=100)
+    tenant.warn(job, "FailedCreate", BACKLOG)
+    tenant.running("sweep-a", 25, job)
+    tenant.pending("sweep-b", 25, NO_ROOM, job)
+
+    found = json_output(tenant.terminal, why, pod="Job/sweep")
+
+    assert (found["pod"], found["reasons"][0]) == ("sweep-b", Mentions("no GPU has room"))
+    assert found["reasons"][-1] == Mentions("missing pods are not created yet")
 
 
 def test_rejection_outlasts_its_event_in_the_current_replica_set(tenant: Tenant) -> None:

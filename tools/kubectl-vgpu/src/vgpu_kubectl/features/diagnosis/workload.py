@@ -12,11 +12,16 @@ from vgpu_kubectl.features.diagnosis.pod import Diagnosis, diagnose_pod, with_di
 from vgpu_kubectl.features.installation.cordon import explain_cordon
 from vgpu_kubectl.features.why import workloads
 from vgpu_kubectl.features.why.reading import find_snapshot
-from vgpu_kubectl.features.why.tenant import limits, quotas, remedies
+from vgpu_kubectl.features.why.tenant import denials, limits, quotas, remedies
 from vgpu_kubectl.model.events import latest_warnings
 from vgpu_kubectl.model.installed.remedies import adapt_remedies
 from vgpu_kubectl.model.owners import CREATOR_KINDS, list_owned, resource_of
 from vgpu_kubectl.transport.api import Api
+
+_BACKLOG = (
+    f"so many pods wait for {limits.BUDGET} that this workload's missing pods are not created yet; its controller creates "
+    "them as the others start"
+)
 
 
 def diagnose_workload(api: Api, kind: str, name: str) -> tuple[str | None, Diagnosis]:
@@ -28,7 +33,10 @@ def diagnose_workload(api: Api, kind: str, name: str) -> tuple[str | None, Diagn
     current = workloads.newest(creators) if creators else workload
     if current["spec"].get("suspend") and all(map(fields.has_terminated, pods)):  # earlier runs do not explain this one
         workload, pods = current, []
-    rejected = _explain_rejection(api, child or kind, current, pods) if creators else []
+    failure = _find_creation_failure(api, child or kind, current, pods) if creators else ""
+    if denials.is_backlog(failure):
+        return _diagnose_backlog(api, kind, workload, pods)
+    rejected = _explain_rejection(api, child or kind, current, failure) if failure else []
     if pods and not rejected:
         pod = workloads.most_troubled(pods)
         return pod["metadata"]["name"], replace(diagnose_pod(api, pod), summary=workloads.summarize(kind, workload, pods, pod))
@@ -37,21 +45,35 @@ def diagnose_workload(api: Api, kind: str, name: str) -> tuple[str | None, Diagn
     return None, Diagnosis(phase=None, node=None, verdict=None, reasons=adapt_remedies(api, reasons), summary=summary)
 
 
-def _explain_rejection(api: Api, kind: str, creator: Document, pods: Sequence[Document]) -> list[str]:
-    """Explains a creator that lacks a pod and has failed to create one since its last success. Otherwise returns nothing."""
+def _find_creation_failure(api: Api, kind: str, creator: Document, pods: Sequence[Document]) -> str:
+    """Returns the latest error of a creator that lacks a pod and has failed to create one since its last success, or ""."""
     metadata = creator["metadata"]
     own = [pod for pod in pods if (fields.controller(pod) or {}).get("uid") == metadata["uid"]]
     if not workloads.lacks_pods(kind, creator, own):
-        return []
+        return ""
     events = api.list_mine("events", fieldSelector=f"involvedObject.kind={kind},involvedObject.name={metadata['name']}")
     failures = latest_warnings(workloads.creation_failures(creator, own, events)) or workloads.replica_failure(creator)
-    if not failures:
-        return []
+    return next(iter(failures), "")
+
+
+def _diagnose_backlog(api: Api, kind: str, workload: Document, pods: Sequence[Document]) -> tuple[str | None, Diagnosis]:
+    """Explains one of the workload's waiting pods if it has any, because that gives the budget's figures and the remedies."""
+    if waiting := [pod for pod in pods if not pod["spec"].get("nodeName") and not fields.has_terminated(pod)]:
+        pod = workloads.most_troubled(waiting)
+        found = diagnose_pod(api, pod)
+        summary = workloads.summarize(kind, workload, pods, pod)
+        return pod["metadata"]["name"], replace(found, reasons=[*found.reasons, _BACKLOG], summary=summary)
+    reasons = [_BACKLOG, "to start it sooner, stop or shrink other pods, or ask an administrator to raise the budget"]
+    summary = workloads.summarize(kind, workload, pods, None)
+    return None, Diagnosis(phase=None, node=None, verdict=None, reasons=reasons, summary=summary)
+
+
+def _explain_rejection(api: Api, kind: str, creator: Document, failure: str) -> list[str]:
     pod = workloads.next_pod(kind, creator)
-    view = read_view(api, pod, find_snapshot(api) if limits.denying_quota(failures[0]) else None)
-    if not (quota := limits.denying_quota(failures[0])):
-        cordon = explain_cordon(api) if "failed calling webhook" in failures[0] else None
+    view = read_view(api, pod, find_snapshot(api) if limits.denying_quota(failure) else None)
+    if not (quota := limits.denying_quota(failure)):
+        cordon = explain_cordon(api) if "failed calling webhook" in failure else None
         causes = ["; ".join(cordon)] if cordon else []
-        return [*causes, f"the API server rejects its pods: {failures[0]}", remedies.retry(kind, creator, view)]
-    reasons = explain_quota(api, quota, pod, [], view, wanted=quotas.pod_usage(pod), denial=failures[0])
+        return [*causes, f"the API server rejects its pods: {failure}", remedies.retry(kind, creator, view)]
+    reasons = explain_quota(api, quota, pod, [], view, wanted=quotas.pod_usage(pod), denial=failure)
     return [*reasons, remedies.retry(kind, creator, view)]

@@ -1,4 +1,4 @@
-"""Reads the figures in a message with which the webhook denies a claim for its GPU budget. Pure."""
+"""Reads a message with which the webhook denies a claim or a pod for its GPU budget. Pure."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ _FIGURES = re.compile(
     rf", and [^;]+? requests? (?P<requested>{_AMOUNT})"
     rf"(?:; (?:delete one, or )?request at most (?P<free>{_AMOUNT}))?"
 )
+_BACKLOG = "exceeded quota (the GPU budget of namespace "
 _CLAIM = re.compile(rf"([a-z0-9.-]+) ({_AMOUNT})")
 
 
@@ -47,6 +48,11 @@ def parse_figures(message: str) -> Iterator[BudgetFigures]:
             facts=match["facts"],
             **amounts,
         )
+
+
+def is_backlog(message: str) -> bool:
+    """Whether the webhook has denied a pod because enough others wait for the budget."""
+    return _BACKLOG in message
 
 
 def _parse_amount(text: str | None) -> int:
