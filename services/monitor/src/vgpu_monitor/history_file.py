@@ -1,4 +1,7 @@
-"""Keeps the usage history across restarts of the monitor. A file that cannot be read or written is only logged."""
+"""Keeps the usage history across restarts of the monitor. A file that cannot be read or written is only logged.
+
+The file is below /run, so a reboot starts a new history. The trend is not saved.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Determines which containers have which devices: shares from the `claims/` tree, and everything else from kubelet."""
+"""Determines which containers have which devices: shares from the `claims/` tree, and everything else from kubelet.
+
+kubelet reports a container's claim, not its requests. So containers that share a claim with several whole GPUs are each listed
+with all of them. Their usage is correct.
+"""
 
 from __future__ import annotations
 

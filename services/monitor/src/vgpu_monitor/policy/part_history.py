@@ -2,6 +2,9 @@
 
 NVML gives each of its samples, about one to five a second, to a single process. While other processes use the GPU, a part is
 *contended*: one poll then says little about its utilization, and a poll without utilization does not show that it was idle.
+
+By calculation, a service with ten requests of 20 ms an hour then has no sample in 37 % of its hours at five samples a second, and
+in 82 % at one. The driver keeps only 72 samples, so a long --usage-poll can miss bursts.
 """
 
 from __future__ import annotations

@@ -23,7 +23,7 @@ from vgpu_kubectl.output.terminal.answer import CommandResult
 from vgpu_kubectl.output.terminal.printing import print_stderr
 from vgpu_kubectl.transport.errors import ApiFailed
 
-_LABELS_PAGE = "docs/operate/usage-reports.md#by-pod-label"
+_LABELS_PAGE = "docs/operate/monitoring.md#by-pod-label"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,4 +1,12 @@
-"""Turns what containers held and used into GPU-hours and GiB-hours. docs/operate/usage-reports.md defines them."""
+"""Turns what containers held and used into GPU-hours and GiB-hours.
+
+Allocated GPU-hours are a share's cores / 100, or without a compute limit its fraction of the GPU's memory. A whole GPU counts as
+1, a MIG device as its fraction of the compute, and admin access as nothing. Containers that hold one device at the same time
+divide it equally. Used GiB-hours exclude virtual memory.
+
+A share counts while its container runs. A whole GPU, a MIG device or a share without NRI counts while kubelet lists it for a
+container, even one that never starts.
+"""
 
 from __future__ import annotations
 
