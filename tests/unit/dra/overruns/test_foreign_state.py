@@ -14,7 +14,7 @@ from vgpu_testkit.messages import Mentions
 
 WARNING = (
     f"70000 MiB of GPU {GPU} are in use outside all shares. So this pod can run out of GPU memory below its limit. "
-    "Tell the cluster's operator. See docs/operate/foreign-state.md"
+    "Tell the cluster's operator. See docs/operate/overruns.md"
 )
 
 

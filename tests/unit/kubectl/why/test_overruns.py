@@ -302,7 +302,7 @@ def foreign_ended(scene, at, kind):
 @pytest.mark.parametrize(
     ("ended", "advice"),
     [
-        ("", "ask the cluster's operator, for whom `kubectl vgpu doctor node-a` has the remedy: docs/operate/foreign-state.md"),
+        ("", "ask the cluster's operator, for whom `kubectl vgpu doctor node-a` has the remedy: docs/operate/overruns.md"),
         ("compute mode", "ask the cluster's operator"),
         ("memory", "that is no longer reported, so restart the program with the same share"),
     ],

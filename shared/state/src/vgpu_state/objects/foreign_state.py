@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 REASON = "VgpuForeignGpuState"  # on the pods with a share of the GPU: a Warning while it lasts, and then a Normal Event
-PAGE = "docs/operate/foreign-state.md"
+PAGE = "docs/operate/overruns.md"
 MEMORY, COMPUTE_MODE = "memory", "compute mode"
 
 _GPU = r"GPU (?P<gpu>[\w-]{1,80})"
