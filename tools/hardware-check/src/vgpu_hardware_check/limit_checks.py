@@ -1,4 +1,7 @@
-"""The checks of an enforcement library on the GPU: the self-test's trials of a share, a resize, a loan, and a busy neighbor."""
+"""The checks of an enforcement library on the GPU: the self-test's trials of a share, a resize, a loan, and a busy neighbor.
+
+The library's files are redirected in Python, which adds a few microseconds to `overhead` for each file that a call opens.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
 """Detects other jobs on the GPU. A desktop is not a job.
 
 It never compares NVML's PIDs with the probe's, because they may be those of another namespace.
+
+In a container, NVML may hide all other processes. A new job then shows only by its usage between the test programs.
 """
 
 from __future__ import annotations

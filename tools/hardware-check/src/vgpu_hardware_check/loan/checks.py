@@ -16,7 +16,7 @@ from vgpu_state.files.selftest_log import OUT_OF_MEMORY, ProbeStep, StepResult, 
 
 LOAN, RETURN = "loan", "loan-return"
 
-_REMEDY = "do not enable borrowing with this driver and this build of the library: docs/operate/hardware-check.md#borrowing"
+_REMEDY = "do not enable borrowing with this driver and this build of the library: docs/operate/hardware-check.md"
 _PAGE_BYTES = 2 << 20
 _ANSWER_S = 120
 _POLLS, _POLL_S = 100, 0.05  # NVML must show a change within one of dra-plugin's polls
