@@ -20,7 +20,6 @@ _PAGES = (
     "docs/operate/webhook.md",
     "docs/operate/budgets.md",
     "docs/operate/gpu-health.md",
-    "docs/operate/debugging.md",
     "docs/operate/troubleshooting.md",
     "docs/operate/monitoring.md",
     "docs/operate/uninstall.md",
