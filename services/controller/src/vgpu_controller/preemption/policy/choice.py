@@ -3,8 +3,6 @@
 1. Rule out the pod for reasons that apply to all nodes.
 2. Prefer a plan without victims, and otherwise take the cheapest.
 3. If that plan waits long for a pod that is already terminating, search again among the pods that would be gone sooner.
-
-docs/reference/preemption-rules.md explains each reason to users.
 """
 
 from __future__ import annotations

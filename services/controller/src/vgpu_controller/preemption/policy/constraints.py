@@ -1,7 +1,10 @@
 """Evaluates all of kube-scheduler's default filters for a waiting pod, except the one for devices.
 
 Some exclude a node whatever runs there, such as a taint. The others depend on the node's pods: its CPU and memory, and the rules
-of `neighbors`. docs/reference/preemption-rules.md lists them.
+of `neighbors`.
+
+It cannot see the scheduler's configuration, such as addedAffinity, other plugins and extenders, and ignores disks that a pod
+names inline. So a pod preempts only if the scheduler's message counts as many suitable nodes as this module does.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ gets a search of all nodes, which may begin an attempt. A pod with an attempt is
 that plan into a state, and `held_nodes` the state into rules and a taint.
 
 The holds are read from the cluster, so a new planner continues the work of the last. docs/dev/preemption.md says what it loses.
+
+Only our own preemption holds a GPU. If kube-scheduler preempts for a pod's CPU or memory, another pod can take the GPU meanwhile,
+and the pod preempts again.
 """
 
 from __future__ import annotations

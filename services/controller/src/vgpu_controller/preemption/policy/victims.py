@@ -1,6 +1,9 @@
 """Finds the cheapest pods on one node whose deletion makes room for a waiting pod.
 
 As in kube-scheduler, the cost is the number of violated PodDisruptionBudgets, then the highest priority, then the number of pods.
+
+Only pods that hold a GPU are deleted. If another pod must go too, kube-scheduler preempts it once the GPU is free, and the two
+grace periods add up.
 """
 
 from __future__ import annotations
