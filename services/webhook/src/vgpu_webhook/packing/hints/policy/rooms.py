@@ -1,4 +1,7 @@
-"""What is free on a node, and on which node a pod wastes least. Pure."""
+"""What is free on a node, and on which node a pod wastes least. Pure.
+
+A hint prefers the GPU that a share fills best, even on a nearly empty node, which then stays in use.
+"""
 
 from __future__ import annotations
 
