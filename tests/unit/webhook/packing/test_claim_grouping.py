@@ -9,7 +9,7 @@ import pytest
 from vgpu_kube.requests.topology import with_preferences
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.bench import Bench
-from vgpu_testkit.webhook.objects import claim, creation, devices, update
+from vgpu_testkit.webhook.objects import claim, creation, devices, metadata, template_of, update
 from vgpu_testkit.webhook.slices import DRIVER, Object, gpu, slice_of
 from vgpu_webhook.admission import AdmissionResponse
 from vgpu_webhook.claims.validator import ClaimValidator
@@ -207,3 +207,42 @@ async def test_restored_claim_loses_its_preferences_on_1_36_2_and_can_be_applied
     assert [operation["value"] for operation in (await grouping(update("resourceclaims", written, backup))).patch] == [
         written["spec"]
     ]
+
+
+def of_pod(bench: Bench, *others: Object | None) -> Object:
+    """Stores a pod, and returns its claim for four GPUs. `others` are the requests of its other templates, None if missing."""
+    requests = {f"entry-{number}": wanted for number, wanted in enumerate((FOUR, *others))}
+    for name, wanted in requests.items():
+        if wanted:
+            bench.server.put("resourceclaimtemplates", template_of(claim(name, gpu=wanted)))
+    entries = [{"name": name, "resourceClaimTemplateName": name} for name in requests]
+    pod = bench.server.put("pods", {"metadata": metadata("web"), "spec": {"resourceClaims": entries}})
+    owner = {"apiVersion": "v1", "kind": "Pod", "name": "web", "uid": pod["metadata"]["uid"], "controller": True}
+    return claim(gpu=FOUR) | {"metadata": metadata("web-0") | {"ownerReferences": [owner]}}
+
+
+@pytest.mark.parametrize(
+    ("others", "expected"),
+    [
+        ((), True),
+        ((FOUR,), True),
+        ((None,), True),
+        ((FOUR, devices("nic"), devices("nic")), True),
+        ((FOUR, FOUR), False),
+        ((devices(memory="1Gi"), devices("mig-manager")), False),
+        ((FOUR, None), False),
+    ],
+)
+async def test_pod_with_more_than_two_gpu_claims_gets_no_alternatives(
+    bench: Bench, grouping: ClaimGrouping, others: tuple[Object | None, ...], expected: bool
+) -> None:
+    answer = await grouping(creation("resourceclaims", of_pod(bench, *others)))
+
+    assert (bool(answer.patch), answer.refusals) == (expected, ())
+
+
+async def test_claim_of_a_pod_that_cannot_be_read_gets_no_alternatives(bench: Bench, grouping: ClaimGrouping) -> None:
+    generated = of_pod(bench)
+    generated["metadata"]["ownerReferences"][0]["name"] = "deleted"
+
+    assert await grouping(creation("resourceclaims", generated)) == AdmissionResponse()

@@ -29,7 +29,7 @@ class ClusterView:
     """
 
     def __init__(self, api: KubeApi) -> None:
-        self._api = api
+        self.api = api
         self.hardware = Hardware()
         self.scheduler = Scheduler(api)
         self.device_listeners: list[Callable[[], None]] = []
@@ -110,7 +110,7 @@ class ClusterView:
         """
         if self.classes.get("", name) is None:
             try:
-                await self._api.request("GET", f"{_DEVICES}/deviceclasses/{name}")
+                await self.api.request("GET", f"{_DEVICES}/deviceclasses/{name}")
             except ApiNotFound:
                 return False
             except (ApiUnavailable, ApiRejected):

@@ -5,12 +5,16 @@ Templates stay as they are, because Kueue reads them and cannot count alternativ
 
 from __future__ import annotations
 
+from vgpu_kube import fields
+from vgpu_kube.budgets import owning_pod
 from vgpu_kube.cluster.kept import has_extension
+from vgpu_kube.requests.topology import MOST_CLAIMS
 from vgpu_kube.scheduling.defects import SchedulerDefect
-from vgpu_webhook.admission import AdmissionResponse, Review
+from vgpu_webhook.admission import AdmissionResponse, Document, Review
 from vgpu_webhook.cluster.view import ClusterView
+from vgpu_webhook.packing.owners import find_pod
 from vgpu_webhook.packing.policy.choice import TopologyPolicy, choose_topology_policy
-from vgpu_webhook.packing.policy.grouping import plan_grouping, plan_regrouping, plan_ungrouping
+from vgpu_webhook.packing.policy.grouping import may_get_gpus, plan_grouping, plan_regrouping, plan_ungrouping
 
 
 class ClaimGrouping:
@@ -30,4 +34,20 @@ class ClaimGrouping:
             return AdmissionResponse(patch=plan_ungrouping(claim), warnings=choice.warnings)
         if choice.policy is TopologyPolicy.NONE or has_extension(claim["spec"]):
             return AdmissionResponse(warnings=choice.warnings)
-        return AdmissionResponse(patch=plan_grouping(claim, self._cluster.read_requests(claim["spec"])), warnings=choice.warnings)
+        patch = plan_grouping(claim, self._cluster.read_requests(claim["spec"]))
+        is_affordable = bool(patch) and await self._has_few_siblings(review.namespace, claim)
+        return AdmissionResponse(patch=patch if is_affordable else (), warnings=choice.warnings)
+
+    async def _has_few_siblings(self, namespace: str, claim: Document) -> bool:
+        """Returns whether the claim's pod is known to have at most `MOST_CLAIMS` for GPUs. True for a claim without a pod."""
+        if (owner := owning_pod(claim)) is None:
+            return True
+        if (pod := await find_pod(self._cluster.api, namespace, owner)) is None:
+            return False
+        entries, gpu_claims = fields.sequence(pod, "spec", "resourceClaims"), 0
+        for entry in entries if len(entries) > MOST_CLAIMS else ():
+            spec = await self._cluster.find_claim_spec(namespace, entry)
+            gpu_claims += spec is None or may_get_gpus(self._cluster.read_requests(spec))
+            if gpu_claims > MOST_CLAIMS:
+                return False
+        return True

@@ -9,12 +9,12 @@ from vgpu_kube import fields
 from vgpu_kube.budgets import owning_pod
 from vgpu_kube.cluster.kept import has_extension
 from vgpu_kube.connection import KubeApi
-from vgpu_kube.errors import ApiRejected, ApiUnavailable
 from vgpu_kube.pods.resource_claims import ENTRY_ANNOTATION
 from vgpu_kube.scheduling.extended import extended_claim
 from vgpu_webhook.admission import AdmissionResponse, Document, Review
 from vgpu_webhook.cluster.unshared import explain_unshared
 from vgpu_webhook.cluster.view import ClusterView
+from vgpu_webhook.packing.owners import find_pod
 from vgpu_webhook.packing.policy.choice import GpuPolicy, choose_gpu_policy
 from vgpu_webhook.packing.policy.spreading import MOST_REQUESTS, Requests, is_search_safe, plan_restoration, plan_spreading
 
@@ -41,7 +41,7 @@ class ShareSpreading:
         owner, entry = owning_pod(claim), fields.annotations(claim).get(ENTRY_ANNOTATION)
         if owner is None or entry is None:
             return AdmissionResponse(patch=patch if self._spreads_alone(claim, requests) else ())
-        pod = await self._find_pod(review.namespace, owner)
+        pod = await find_pod(self._api, review.namespace, owner)
         return AdmissionResponse(patch=patch if pod and await self._spreads_in(pod, claim, entry, requests) else ())
 
     def _lacks_consumable_capacity(self) -> bool:
@@ -75,10 +75,3 @@ class ShareSpreading:
                 return None
             requests += self._cluster.read_requests(spec)
         return requests
-
-    async def _find_pod(self, namespace: str, owner: Document) -> Document | None:
-        try:
-            pod = await self._api.request("GET", f"/api/v1/namespaces/{namespace}/pods/{owner['name']}")
-        except (ApiUnavailable, ApiRejected):
-            return None
-        return pod if pod["metadata"]["uid"] == owner["uid"] else None

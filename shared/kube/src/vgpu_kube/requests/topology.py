@@ -17,6 +17,8 @@ TOPOLOGY_POLICY = f"{driver.NAME}/topology-policy"
 """The annotation of a claim, and the label of a namespace, that enables or disables the alternatives."""
 NVLINK_GROUP = f"{driver.NAME}/nvlinkGroup"
 NUMA_NODE = "resource.kubernetes.io/numaNode"
+MOST_CLAIMS = 2
+"""A pod with more claims for GPUs gets no preferences. The scheduler searches all combinations of its claims' alternatives."""
 
 # All GPUs of an NVSwitch board are one group, so the group alone does not keep a request within a NUMA node.
 _ALTERNATIVES = {"nvlink-numa": (NVLINK_GROUP, NUMA_NODE), "nvlink": (NVLINK_GROUP,), "numa": (NUMA_NODE,), "any": ()}

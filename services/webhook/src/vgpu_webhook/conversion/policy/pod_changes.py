@@ -14,7 +14,7 @@ from vgpu_kube.scheduling.defects import SchedulerDefect
 from vgpu_state.claims import ComputePolicy
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
-from vgpu_webhook.conversion.policy import differences, pod_edits, safe_claims, short_form
+from vgpu_webhook.conversion.policy import differences, pod_edits, safe_claims, search_order, short_form
 from vgpu_webhook.conversion.policy.asks import WHOLE_PERCENT, GpuRequest, limits_of, policy_of, read_legacy_request
 from vgpu_webhook.conversion.policy.claim_templates import claim_template
 from vgpu_webhook.conversion.policy.init_claims import GpuContainer, PlannedClaim, explain_claim, explain_maxima, plan_claims
@@ -75,10 +75,12 @@ def plan_changes(pod: Document, namespace: str, given: ConversionContext) -> Cha
     has_amounts = any(_has_amounts(*requester) for requester in asking)
     if not asking or not (users or has_amounts or pod_edits.has_legacy_scheduler(root, settings)):
         return None
-    claims = plan_claims(users, gpu_bytes=max(given.gpu_memories, default=MOST_MEMORY_MIB << 20))
+    gpu_bytes = max(given.gpu_memories, default=MOST_MEMORY_MIB << 20)
+    claims = plan_claims(users, gpu_bytes=gpu_bytes)
+    placement = search_order.plan_placement(claims, placement)
     templates = [_template(claim, placement, namespace, given) for claim in claims]
     removed = frozenset(name for container, names in asking for name in filter(limits_of(container).has, names.all))
-    spec = _with_claims(pod_edits.spec_without_old_names(root, settings), claims, templates)
+    spec = _with_claims(pod_edits.spec_without_old_names(root, settings), claims, templates, gpu_bytes)
     spec = pod_edits.with_gpu_toleration(spec, removed if claims else ())
     remarks = [*placement.remarks, *_of_pod(root, spec, new, users, settings), *_of_converted(asking, converted)]
     if not (settings.is_short_form or placement.is_mig):
@@ -158,16 +160,17 @@ def _added(metadata: JsonObject, kind: str, values: Mapping[str, str]) -> Docume
     return {"op": "add", "path": f"/metadata/{kind}", "value": {**metadata.inner(kind).doc, **values}}
 
 
-def _with_claims(spec: Document, claims: Sequence[PlannedClaim], templates: Sequence[Document]) -> Document:
+def _with_claims(spec: Document, claims: Sequence[PlannedClaim], templates: Sequence[Document], gpu_bytes: int) -> Document:
     if not claims:
         return spec
     entries = list(spec.get("resourceClaims") or ())
-    taken, used = {entry["name"] for entry in entries}, dict[str, str]()
+    taken, used, added = {entry["name"] for entry in entries}, dict[str, str](), dict[PlannedClaim, Document]()
     for claim, template in zip(claims, templates, strict=True):
         name = next(name for name in chain([claim.owner.name], map("vgpu-{}".format, count())) if name not in taken)
         taken.add(name)
-        entries.append({"name": name, "resourceClaimTemplateName": template["metadata"]["name"]})
+        added[claim] = {"name": name, "resourceClaimTemplateName": template["metadata"]["name"]}
         used |= {user.name: name for user in (claim.owner, *claim.guests)}
+    entries += (added[claim] for claim in search_order.plan_order(claims, gpu_bytes=gpu_bytes))
     containers = {
         kind: [_with_claim(container, used.get(container["name"])) for container in spec[kind]]
         for kind in CONTAINER_FIELDS

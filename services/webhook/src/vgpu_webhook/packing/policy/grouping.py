@@ -57,6 +57,11 @@ def plan_ungrouping(claim: Document) -> tuple[Document, ...]:
     return () if written == claim["spec"] else (spec_replacement(written),)
 
 
+def may_get_gpus(requests: Sequence[Sequence[RequestedDevices]]) -> bool:
+    """Tells whether a claim with these requests counts towards `topology.MOST_CLAIMS`. One for a network device does not."""
+    return any(asked.kind not in (Kind.OTHER, Kind.HOTPLUG, Kind.ADMIN) for alternatives in requests for asked in alternatives)
+
+
 def fits_in_alternatives(exactly: Document) -> bool:
     """Tells whether several alternatives can each repeat all of this request."""
     return exactly.keys() <= _KNOWN_FIELDS and not exactly.get("adminAccess") and len(json.dumps(exactly)) <= _MOST_REQUEST_BYTES
