@@ -26,6 +26,8 @@ resources:
   #
   # Kueue omits a factor that the pod does not have. So nvidia.com/gpu alone counts whole GPUs, and beside a share it cancels out.
   # If it is larger than the count, the remainder exceeds any quota: the job waits, instead of being charged too little.
+  # Kueue adds up the containers first. So it misses a whole GPU beside another container's share, and an init
+  # container's own share. A queued plain pod is converted before Kueue sees it, and is charged by its claims.
   transformations:
     - input: manager.nvidia.com/memory
       strategy: Replace

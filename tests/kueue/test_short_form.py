@@ -144,7 +144,7 @@ def test_job_waits_for_quota_is_preempted_only_by_a_share_and_resumes(namespace:
 )
 @pytest.mark.usefixtures("namespace")
 def test_job_is_charged_by_the_sums_of_its_containers(kueue: Kueue, limits: list[Object], charge: str) -> None:
-    """All but the first are the miscounts that docs/operate/queues.md lists."""
+    """All but the first are the miscounts that docs/operate/queues.md warns of."""
     kueue.submit("job", _pod(*limits))
 
     assert kueue.usage("job") == {_QUOTA: charge, _GPU: "0"}
