@@ -48,7 +48,7 @@ count, except those of a cloud's system images: the pool may get another image.
   {{- range $name, $names := $byDistribution }}
     {{- with include "vgpu.preflight.lackOn" (list (first $) (index $ 1) $name) }}
       {{- $isCertain := and (eq (len $names) (len $nodes)) (or $selected (not (has $name (list "Bottlerocket" "Container-Optimized OS")))) }}
-      {{- $page := get (dict "Talos" "talos.md" "Bottlerocket" "distributions.md#bottlerocket" "OpenShift" "openshift.md") $name | default "distributions.md" }}
+      {{- $page := get (dict "Talos" "talos.md" "Bottlerocket" "distributions.md#bottlerocket" "OpenShift" "distributions.md#openshift") $name | default "distributions.md" }}
       {{- $text := printf "%s %s %s, %s. See docs/operate/%s" (include "vgpu.preflight.names" $names) (eq (len $names) 1 | ternary "runs" "run") $name . $page }}
       {{- include "vgpu.preflight.add" (list (last $) (empty $isCertain | ternary "warnings" "errors") $text) }}
     {{- end }}

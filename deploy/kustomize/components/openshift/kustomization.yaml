@@ -1,8 +1,10 @@
 # For OpenShift: each service account with host paths gets its own SecurityContextConstraints (SCC), and the webhook fits the SCC
-# restricted-v2. See docs/operate/openshift.md. List it after the components that add pods or volumes.
+# restricted-v2. See docs/operate/distributions.md#openshift. List it after the components that add pods or volumes.
 #
 # An SCC is in the file scc.yaml beside its pod, so it exists only if the pod does. A component that changes the pod's needs
 # patches it, whether it is listed before or after this one.
+#
+# The manager directory moves to /var/lib, because an update of the node copies /etc without sockets and device nodes.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

@@ -1,4 +1,4 @@
-# overlays/production for OpenShift with the GPU Operator's driver container. See docs/operate/openshift.md.
+# overlays/production for OpenShift with the GPU Operator's driver container. See docs/operate/distributions.md#openshift.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

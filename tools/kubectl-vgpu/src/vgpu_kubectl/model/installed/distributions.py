@@ -1,6 +1,9 @@
 """Recognizes a node's Kubernetes distribution, and knows what the driver needs there. Pure.
 
 The chart's _preflight-distributions.tpl has the same rules for those that need a component.
+
+Source of containerd's files: k3s-io/k3s pull request 13680; the page "Runtime" of k0s's manual; canonical/microk8s,
+microk8s-resources/wrappers/run-containerd-with-args.
 """
 
 from __future__ import annotations
@@ -50,7 +53,7 @@ _OPENSHIFT = Distribution(
     name="OpenShift",
     enable_nri="set enable_nri = true in CRI-O's table [crio.nri], with a MachineConfig",
     wrong_paths=(_MANAGER_DIR,),
-    remedy="add components/openshift (Helm: components.openshift=true): docs/operate/openshift.md",
+    remedy=f"add components/openshift (Helm: components.openshift=true): {_PAGE}#openshift",
 )
 _MICROK8S = Distribution(
     name="MicroK8s",
