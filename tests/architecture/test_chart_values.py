@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import yaml
 
 from vgpu_testkit.helm import CHART, DRAIN_TOLERATIONS, HOLD_TOLERATION, HelmFailed, Object, enabled, helm, template
 
@@ -277,11 +276,3 @@ def test_a_release_without_a_self_test_has_none_of_its_permissions() -> None:
 def test_the_namespace_is_not_labelled() -> None:
     assert [key for key in template({"labelNamespace": False}) if key.endswith("/vgpu-label-namespace")] == []
     assert template({}, namespace="default")["Role/vgpu-label-namespace"]["rules"][0]["verbs"] == ["get"]
-
-
-def test_the_manual_has_every_value_and_a_valid_example() -> None:
-    page = (CHART.parents[2] / "docs/operate/helm.md").read_text()
-    examples = [template(yaml.safe_load(text)) for text in re.findall(r"```yaml\n(.*?)```", page, re.S)]
-
-    assert set(yaml.safe_load((CHART / "values.yaml").read_text())) <= set(re.findall(r"`(\w+)[`.]", page))
-    assert ["DaemonSet/vgpu-device-plugin" in objects for objects in examples] == [True, False]

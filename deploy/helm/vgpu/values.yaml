@@ -1,4 +1,6 @@
-# See docs/operate/helm.md. The namespace is the release's.
+# See docs/operate/helm.md. The namespace is the release's. A cluster can have one release.
+# As a subchart, the chart also accepts `enabled`, for the dependency's condition. Its objects then have the label
+# manager.nvidia.com/subchart, from which `kubectl vgpu` takes the prefix of the values in its remedies.
 
 # eks, aks, gke, gpu-operator or generic. Adapts the pods to that platform, serves plain nvidia.com/gpu, and packs nodes.
 # See docs/operate/setup.md. Without it, only the components below are installed.
@@ -30,16 +32,21 @@ image:
 # For example [{name: registry-login}].
 imagePullSecrets: []
 
-# Host directories. They override those of a distribution's component.
+# Host directories, as absolute paths without a trailing slash. They override those of a distribution's component.
+# The root of the NVIDIA driver's files. Not for the GPU Operator or simulated GPUs. With it, replace components.gds with
+# GDS_ENABLED=true in devicePlugin.extraEnv.
 driverRoot: ""  # default: the driver is in /usr
+# At most 43 characters, because socket paths are limited.
 kubeletDir: ""  # default: /var/lib/kubelet
+# Holds the claims and the enforcement library. No symbolic links, and not mounted noexec. Drain the nodes before you change it.
 managerDir: ""  # default: /etc/vgpu-manager
 
-# For the pods that open GPUs. Default: nvidia, unless a component removes it. "" selects the node's default runtime.
+# For our own pods that open GPUs. Default: nvidia, unless a component removes it. "" selects the node's default runtime.
 runtimeClassName: null
 
 # draPlugin, monitor, webhook, controller, devicePlugin, mps, gpuSetup and librarySet each take the next five values too. Their own
-# replace these.
+# replace these. webhook and controller take only tolerations and priorityClassName from here. librarySet and gpuSetup follow
+# draPlugin onto its nodes, and librarySet tolerates all taints. mps follows devicePlugin if that is enabled, and otherwise draPlugin.
 # For the DaemonSets. Replaces {manager.nvidia.com/vgpu: "true"}.
 nodeSelector: {}
 # For the DaemonSets, in addition to the selector.
@@ -148,6 +155,7 @@ monitor:
 # Turns the short form into claims, and validates claims. See docs/operate/webhook.md.
 webhook:
   enabled: null
+  # A single replica gets no PodDisruptionBudget.
   replicas: 2
   nodeSelector: {}
   # The port that the API server calls. Default: 9443, or 10250 on GKE, where the firewall of a private cluster allows that one.
@@ -178,7 +186,7 @@ devicePlugin:
 # The MPS control daemons for our device plugin.
 mps:
   enabled: null
-# Runs on dra-plugin's nodes, with components.gpu-setup.
+# With components.gpu-setup. It must run wherever dra-plugin or the monitor does.
 gpuSetup: {}
 # One replica, installed with the components that need it.
 controller: {}
