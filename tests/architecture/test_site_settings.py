@@ -126,7 +126,7 @@ def test_namespace_alone_leaves_no_reference_to_the_default(overlay: Overlay) ->
 
 
 def test_a_namespace_that_is_managed_elsewhere_is_omitted_and_still_exempt(overlay: Overlay) -> None:
-    blocks = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/operate/site-settings.md").read_text(), re.S)
+    blocks = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/operate/install.md").read_text(), re.S)
     (documented,) = (yaml.safe_load(block) for block in blocks if "kind: Namespace" in block)
 
     objects = overlay.render(["reserved-nvidia-runtime"], namespace="gpu-system", **documented)

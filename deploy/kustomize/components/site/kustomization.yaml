@@ -1,4 +1,4 @@
-# Applies the SiteSettings among your overlay's resources to all our pods: see docs/operate/site-settings.md. List it last.
+# Applies the SiteSettings among your overlay's resources to all our pods: see docs/operate/install.md. List it last.
 #
 # kustomize has no conditions, except that a patch can select objects by their annotations. So the steps temporarily replace the
 # annotations of our objects with the settings, and `KEY!=unset` selects them if the user has set KEY. The steps are separate
