@@ -121,7 +121,7 @@ def test_each_file_needs_a_label_that_every_tenant_may_use(host: Host, name: str
     assert str(raised.value) == (
         f"SELinux is enforcing and containers cannot use /etc/vgpu-manager/{name} (label {label}), so they would run without "
         "limits; dra-plugin cannot relabel it (Operation not permitted): run on this node: chcon -R -t container_file_t -l s0 "
-        "/etc/vgpu-manager; see docs/operate/selinux.md"
+        "/etc/vgpu-manager; see docs/operate/runtimes.md#selinux"
     )
     host.preconditions.check_runtime()  # a separate rule
 

@@ -95,7 +95,9 @@ AGAIN = "delete the claim's pods to have them rescheduled"
 UNLESS_INJECTED = "unless another webhook has added it (docs/operate/webhook.md#other-webhooks),"
 COPIED = "remove the VGPU_GRANT_ entry from the container's environment"
 ONE_HOLDER = "only one container at a time may hold a vGPU request; use a separate request for each container"
-OTHER_PLUGIN = "Another NRI plugin has edited this container: exclude the pod from it (docs/operate/nri-plugins.md)"
+OTHER_PLUGIN = (
+    "Another NRI plugin has edited this container: exclude the pod from it (docs/operate/runtimes.md#other-nri-plugins)"
+)
 
 EVERY = Owners()
 

@@ -1,5 +1,5 @@
 # For nodes whose container runtime has no NRI, or has it turned off. Removes nri-plugin; partitions are then made when a claim is
-# prepared. docs/operate/without-nri.md says what works less well.
+# prepared. docs/operate/runtimes.md#nodes-without-nri says what works less well.
 #
 # admission.yaml keeps pods from replacing their limits by a volume. It is for the whole cluster, also for nodes with NRI.
 #

@@ -1,4 +1,12 @@
-"""Decides whether SELinux or a mount lets a container run without its limits. Does not read files."""
+"""Decides whether SELinux or a mount lets a container run without its limits. Does not read files.
+
+Debian 13's selinux-policy-default 2.20250213 is stricter than container-selinux 2.250 with Fedora's policy. On Debian:
+
+* A new file has its creator's level, not its directory's, and a tenant connects to a socket of spc_t only if it has all of the
+  socket's categories. So our pods must have none.
+* `restorecon` resets container_file_t even without -F.
+* spc_t may not become container_t to try a file. So every label but container_file_t:s0 counts as unusable.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +22,7 @@ from vgpu_state.errors import PreconditionFailed
 from vgpu_state.mountinfo import MountEntry, visible_mounts
 
 _TENANT_TYPE = "container_t"
-_SELINUX_HELP = "see docs/operate/selinux.md"
+_SELINUX_HELP = "see docs/operate/runtimes.md#selinux"
 _OWN_LABEL = "set seLinuxOptions of the vgpu-manager pod to type spc_t and level s0"
 # With `enable_selinux`, containerd mounts the root of every pod sandbox with a label. Source: containerd, client/container.go.
 _LABELED_ROOT = re.compile(rb"/k8s\.io/[0-9a-f]{64}/rootfs .*[ ,]context=")

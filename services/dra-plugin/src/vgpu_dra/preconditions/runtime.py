@@ -1,4 +1,10 @@
-"""What depends on the container runtime's name and version. Pure."""
+"""What depends on the container runtime's name and version. Pure.
+
+If nri-plugin is unavailable between a container's creation and its start, containerd runs it with its limits, and it is validated
+later. On CRI-O it exits with 1, unless it has an eager claim and was created without nri-plugin, and so has no start hook. If
+another plugin's edit conflicts with ours, the request is free at once on containerd. On CRI-O, the container holds it for two
+minutes, or until its next attempt.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,9 @@ or in a shared /tmp, by /proc/self/root, or by a bind mount on the host. Only th
 directory by its file system and its path within that, which no other path can disguise.
 
 Other NRI plugins can edit the container after `create_check`. So its devices, grants and environment are checked here too.
+That catches mistakes, not a malicious plugin. It misses OCI hooks, a changed command, replaced driver libraries, a device cgroup
+rule for all major numbers, and the removal of all the library's settings, or of the grant and the mounts, at once. Containers
+without a share are not checked, nor are those that containerd starts while no nri-plugin is connected.
 """
 
 from __future__ import annotations
@@ -29,7 +32,9 @@ _INSTALLED = (container_abi.LIBRARY, container_abi.PRELOAD_LIST, container_abi.D
 _REMOVE_VOLUME = f"{UNLESS_INJECTED} remove the volume"
 _OUR_PREFIXES = tuple(f"{destination}/" for destination in OUR_DESTINATIONS)
 READ_BYTES = (_MAX_TABLE_MIB << 20) + 1  # how much of a mount table to read: enough to see that it is too large
-_OTHER_PLUGIN = "Another NRI plugin has edited this container: exclude the pod from it (docs/operate/nri-plugins.md)"
+_OTHER_PLUGIN = (
+    "Another NRI plugin has edited this container: exclude the pod from it (docs/operate/runtimes.md#other-nri-plugins)"
+)
 
 FilesystemPath = tuple[str, str]  # the device number of a file system, and a path in it
 

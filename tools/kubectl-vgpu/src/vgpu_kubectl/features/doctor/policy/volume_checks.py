@@ -24,7 +24,7 @@ _ADVICE = {
     "driver-opencl": _ICD,
     "driver-vulkan": _ICD,
     "nri": "as a last resort, with weaker checks, add components/without-nri (Helm: components.without-nri=true): "
-    "docs/operate/without-nri.md",
+    "docs/operate/runtimes.md#nodes-without-nri",
 }
 
 
