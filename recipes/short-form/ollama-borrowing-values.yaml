@@ -4,5 +4,5 @@ ollama:
     enabled: true  # adds nvidia.com/gpu: 1 and its toleration
 resources:
   limits:
-    manager.nvidia.com/memory: 512Mi
+    manager.nvidia.com/memory: 1Gi  # enough to run a model on the CPU while another service has the loan
     manager.nvidia.com/max-memory: 8Gi  # needs the component borrowing

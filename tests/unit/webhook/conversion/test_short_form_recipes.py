@@ -27,7 +27,7 @@ def _gpu_limits(node: object) -> Iterator[Object]:
 
 
 def _share(file: Path) -> tuple[int, str]:
-    (limits,) = _gpu_limits(yaml.safe_load(file.read_text()))
+    (limits,) = _gpu_limits(list(yaml.safe_load_all(file.read_text())))
     document = pod({"name": "main", "resources": {"limits": limits, "requests": limits}})
     changes = plan_changes(document, "lab", _GIVEN)
     assert changes is not None
@@ -40,10 +40,13 @@ def _share(file: Path) -> tuple[int, str]:
 
 def test_each_recipe_gets_its_share() -> None:
     assert {file.stem: _share(file) for file in _RECIPES.iterdir()} == {
+        "immich-values": (1, "1024Mi"),
         "inferenceservice": (1, "16384Mi"),
+        "jellyfin-values": (1, "1024Mi"),
         "jupyterhub-values": (1, "7168Mi"),
+        "llama-cpp": (1, "1024Mi"),
         "nim-values": (1, "24576Mi"),
-        "ollama-borrowing-values": (1, "512Mi"),
+        "ollama-borrowing-values": (1, "1024Mi"),
         "ollama-values": (1, "8192Mi"),
         "raycluster": (1, "16384Mi"),
         "trainjob": (1, "16384Mi"),
