@@ -5,6 +5,13 @@
 #   components: [../../components/library-set]
 #   images: [{name: ghcr.io/coldzerofear/vgpu-manager-dra-driver, newName: ..., digest: sha256:...}]
 #
+# An `images` entry can also name vgpu-library-set or coldzerofear/vgpu-manager-dra, which win in that order. To use exactly
+# coldzerofear/vgpu-manager-dra:v1.0.0, prefix `newName` with docker.io/. Overriding only `newName` keeps a release's digest, so the
+# mirror needs the whole index. The key `version` of the optional ConfigMap vgpu-library-set selects among several libraries.
+#
+# vgpu-library copies its settings from the layers below your overlay. If that patches `nodeSelector`, `affinity`, `imagePullSecrets`,
+# the volume `manager` or the container `library-set` of vgpu-manager, apply the patch to vgpu-library too.
+#
 # See docs/operate/enforcement-library.md.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

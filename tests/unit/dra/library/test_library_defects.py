@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from pathlib import Path
 
 import pytest
@@ -50,11 +51,13 @@ def test_library_with_all_defects_of_upstream_is_accepted_and_each_is_found() ->
     assert sorted(find_defects(library).defects) == without_compute(defects.UPSTREAM_3D7F66D)
 
 
-def test_every_defect_is_described_and_each_that_validation_finds_is_in_the_manual() -> None:
+def test_every_defect_is_described_and_the_manual_lists_only_those_of_upstream() -> None:
     page = (Path(__file__).parents[4] / "docs/operate/enforcement-library.md").read_text()
+    listed = set(re.findall(r"(?m)^\| `([a-z-]+)` \|", page))
 
     assert set(defects.ALL) - set(DEFECTS) == set()
-    assert [name for name in without_compute(defects.ALL) if f"`{name}`" not in page] == []
+    assert "fatal-sighup" in listed
+    assert listed - set(defects.UPSTREAM_3D7F66D) == set()
 
 
 @pytest.mark.parametrize(

@@ -36,7 +36,7 @@ async def test_pod_that_would_lose_its_agent_gets_a_warning_unless_it_has_a_whol
         (),
         (
             "container main: its share replaces the mount at /etc/ld.so.preload, which another webhook may have added; name "
-            "those libraries in LD_PRELOAD: docs/use/images.md#images",
+            "those libraries in LD_PRELOAD: docs/use/limits.md#images",
         ),
     )
     assert await admit(device_class="gpu-manager") == ((), ())

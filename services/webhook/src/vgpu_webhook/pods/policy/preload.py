@@ -24,5 +24,5 @@ def explain_replaced_lists(pod: Document, claims: Sequence[UsedClaim]) -> Iterat
         if container["name"] in replaced and "LD_PRELOAD" not in variables:
             yield (
                 f"container {container['name']}: its share replaces the mount at {PRELOAD_LIST}, which another webhook may have "
-                "added; name those libraries in LD_PRELOAD: docs/use/images.md#images"
+                "added; name those libraries in LD_PRELOAD: docs/use/limits.md#images"
             )
