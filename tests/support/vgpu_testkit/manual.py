@@ -90,7 +90,7 @@ NOT_RUN = {
         ("make playground", "kubectl apply -f first.yaml", "kubectl vgpu why first", "kubectl vgpu selftest"),
         "test_playground.py runs it",
     ),
-    "kubectl set resources deployment/web --limits=manager.nvidia.com/memory=0": _BYSTANDERS,
+    "kubectl set resources deployment/web --limits=manager.nvidia.com/memory=0,manager.nvidia.com/max-memory=0": _BYSTANDERS,
     "kubectl apply -f examples/short-form/pod.yaml": _HELM,
     "make release REGISTRY=registry.example.com/gpu": "tests/images runs it with a registry on loopback",
     f"helm install vgpu oci://{REGISTRY}gpu/vgpu --namespace vgpu-manager --create-namespace --wait "
