@@ -118,7 +118,7 @@ def plan_attach_with_obstacles(
     if not target.allows_attach:
         raise Rejected(
             f"{target} has not opted in to attach; recreate the pod with a claim of DeviceClass {driver.HOTPLUG_CLASS}: "
-            "docs/use/resize.md#attach-a-gpu"
+            "docs/use/claim-options.md#attach-a-gpu"
         )
     _check_none_pending(target)
     held = {share.gpu for share in target.shares}
