@@ -1,6 +1,7 @@
 # The configuration, in the format of NVIDIA's device plugin: a file for that one can be put here as it is. A change is taken up
 # without a restart, about a minute later, when kubelet has updated the mounted file. Further keys are named configurations:
-# docs/operate/node-pools.md.
+# docs/use/device-plugin.md#configure. A node that never had a valid named one uses config.yaml, so remove that key if new nodes
+# must wait for their pool's configuration.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,4 +1,4 @@
-# For named configurations (docs/operate/node-pools.md): device-plugin watches the label of its Node, and reports a rejected
+# For named configurations (docs/use/device-plugin.md): device-plugin watches the label of its Node, and reports a rejected
 # configuration as an Event. It does not contact the API server while config.yaml is the only key of its ConfigMap.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
