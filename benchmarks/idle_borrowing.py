@@ -1,7 +1,7 @@
 """Measures what the component `borrowing` costs an idle node, and how soon one borrower can have what another has freed.
 
 Three simulated nodes run at the same time, so other load affects them alike. Each has a real dra-plugin and monitor with the
-shipped timers. It takes about seven minutes, and needs no root. docs/dev/benchmarks.md has the method.
+shipped timers. It takes about seven minutes, and needs no root. benchmarks/README.md has the method.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Measures what the one-node installation costs at rest, beside NVIDIA's device plugin.
 
 A baseline runs at the same time as this tree, in its own cluster, so other load affects both alike. NVIDIA's plugin follows. It
-takes about 20 minutes, and needs root and the same as `make test-cluster`. docs/dev/benchmarks.md has the method.
+takes about 20 minutes, and needs root and the same as `make test-cluster`. benchmarks/README.md has the method.
 """
 
 from __future__ import annotations

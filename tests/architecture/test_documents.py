@@ -29,7 +29,8 @@ from vgpu_testkit.surface import endpoints
 
 ROOT = Path(__file__).parents[2]
 KUSTOMIZE = ROOT / "deploy/kustomize"
-DOCUMENTS = {str(path.relative_to(ROOT)): path.read_text() for path in sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])}
+_PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), ROOT / "benchmarks/README.md"])
+DOCUMENTS = {str(path.relative_to(ROOT)): path.read_text() for path in _PAGES}
 
 # Messages of Kubernetes, containerd and NVIDIA's tools.
 _FOREIGN_MESSAGES = {
