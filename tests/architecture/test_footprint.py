@@ -20,12 +20,12 @@ _KINDS = {
 }
 
 
-def test_the_page_counts_the_objects_of_both_routes() -> None:
+def test_the_page_counts_the_objects_with_and_without_shares_only() -> None:
     routes = [template({"platform": "generic", "sharesOnly": is_first}) for is_first in (True, False)]
     first, second = (Counter(manifest["kind"] for manifest in objects.values()) for objects in routes)
     entries = [_webhook_entries(objects) for objects in routes]
 
-    assert f"renders {first.total()} objects, and the second route {second.total()}." in _PAGE
+    assert f"renders {first.total()} objects, and one without `sharesOnly` {second.total()}." in _PAGE
     for title, kind in _KINDS.items():
         assert f"| {title} | {first[kind]} | {second[kind]} |" in _PAGE
     assert f"| Webhook entries | {len(entries[0])} | {len(entries[1])} |" in _PAGE
