@@ -1,4 +1,7 @@
-"""Stores the reservations of admitted claims that have not been observed yet, in one Lease per namespace with a budget."""
+"""Stores the reservations of admitted claims that have not been observed yet, in one Lease per namespace with a budget.
+
+A claim that the budget admits and a later check rejects holds its room until its reservation expires.
+"""
 
 from __future__ import annotations
 

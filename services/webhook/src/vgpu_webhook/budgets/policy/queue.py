@@ -3,6 +3,8 @@
 Pods get their *turn* by priority, then by age. One that does not fit is passed over. A turn holds room against later pods, but
 admits nothing: the claims are still validated. Pods with the same templates form a *line*. Only the front of each line is read,
 so the cost of a turn does not depend on the number of waiting pods.
+
+Neither a claim that a user creates nor a deferred one queues.
 """
 
 from __future__ import annotations
