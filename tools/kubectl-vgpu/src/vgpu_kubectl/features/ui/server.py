@@ -1,4 +1,8 @@
-"""Serves the page on localhost, to the user who has started the program."""
+"""Serves the page on localhost, to the user who has started the program.
+
+The URL has a secret key, and on Linux the connection's user is checked too. Foreign host names are rejected, against DNS
+rebinding.
+"""
 
 from __future__ import annotations
 
