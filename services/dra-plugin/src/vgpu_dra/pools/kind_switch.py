@@ -2,6 +2,9 @@
 
 First the other kind is closed to new claims. Then all claims are listed once, and those that hold it are polled until they are
 released. `slices.policy.kinds` decides what is published meanwhile.
+
+The list can miss a claim that tolerates the taint, or whose pod takes over a minute to bind its volumes. If its GPU is taken
+meanwhile, Prepare rejects it.
 """
 
 from __future__ import annotations
