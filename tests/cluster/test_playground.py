@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -234,7 +233,7 @@ def test_selftest_fails_with_a_library_that_enforces_nothing(native: Path) -> No
 
 
 @pytest.mark.usefixtures("playground")
-def test_the_documented_commands_create_a_mig_instance_on_demand(tmp_path: Path) -> None:
+def test_the_documented_commands_create_a_mig_instance_on_demand() -> None:
     def placements() -> int:
         slices = json.loads(_type("kubectl get resourceslices --field-selector spec.nodeName=node-a -o json"))["items"]
         devices = [device for resource_slice in slices for device in resource_slice["spec"].get("devices") or ()]
@@ -246,15 +245,11 @@ def test_the_documented_commands_create_a_mig_instance_on_demand(tmp_path: Path)
         return _type(f"kubectl exec -n vgpu-manager $(kubectl get pods {where} -o name) -- {find}").split()
 
     section = (_ROOT / "docs/use/simulated-gpus.md").read_text().partition("## Dynamic MIG")[2].partition("\n## ")[0]
-    example, _, with_kustomize = section.partition("\n### ")
-    overlay, switch = (block.partition("\n")[2].removeprefix("$ ") for block in with_kustomize.split("```")[1::2])
-    (tmp_path / "mig").mkdir()
-    (tmp_path / "mig/kustomization.yaml").write_text(overlay)
-    (tmp_path / "deploy").symlink_to(_ROOT / "deploy")
-    shutil.copytree(_ROOT / "examples", tmp_path / "examples")
-    commands = [f"cd {tmp_path} && {command}" for command in re.findall(r"^\$ (.*)", example, re.M)]
+    example, _, in_playground = section.partition("\n### ")
+    (switch,) = re.findall(r"(?ms)^\$ (.*?)^```", in_playground)
+    commands = [f"cd {_ROOT} && {command}" for command in re.findall(r"^\$ (.*)", example, re.M)]
     _type("kubectl cordon node-b")
-    _type(f"cd {tmp_path} && {switch}")
+    _type(f"cd {_ROOT} && {switch}")
     wait_until(lambda: placements() == 36, "two GPUs publish their placements")
     assert instances() == []
 
