@@ -63,7 +63,7 @@ def notes(running_cluster: Cluster, workloads: Namespace) -> Iterator[str]:
     """
     cluster = running_cluster
     release, label, _, test, example = manual.step_with(SETUP, "make release").commands
-    (install,) = manual.step_with("docs/operate/replace-device-plugin.md", "helm install").commands
+    (install,) = manual.step_with("docs/migrate/node-by-node.md", "helm install").commands
     kubectl(cluster, "label", "node", cluster.node_name, LABEL.replace("=true", "-"))
     try:
         with _tainted(cluster, GPU_TAINT):

@@ -34,8 +34,8 @@ pytestmark = pytest.mark.timeout(1200)
 SETUP = "docs/operate/setup.md"
 PATCH = manual.step_with(SETUP, "kubectl patch daemonset").commands
 RELEASE, LABEL, _, TEST, EXAMPLE = manual.step_with(SETUP, "make release").commands
-(INSTALL,) = manual.step_with("docs/operate/replace-device-plugin.md", "helm install").commands
-SWITCH_IN, SWITCH_BACK = manual.steps_of("docs/migrate/node-by-node.md")
+(INSTALL,) = manual.step_with("docs/migrate/node-by-node.md", "helm install").commands
+SWITCH_IN, SWITCH_BACK = manual.steps_of("docs/migrate/node-by-node.md")[:2]
 UNINSTALL = manual.step_with("docs/operate/uninstall.md", "helm uninstall")
 
 

@@ -194,7 +194,7 @@ def test_the_fault_names_each_stack_and_says_what_to_do() -> None:
     assert other_stacks.fault(stacks) == (
         "GPUs that another GPU stack also advertises are unavailable to new claims: a device plugin advertises nvidia.com/gpu on "
         "this node, and the DRA driver gpu.nvidia.com publishes the same GPUs; remove that stack from this node, or assign it "
-        "other GPUs (see docs/migrate/coexistence.md)"
+        "other GPUs (see docs/migrate/node-by-node.md#beside-other-gpu-stacks)"
     )
 
 

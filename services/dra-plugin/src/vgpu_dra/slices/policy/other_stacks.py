@@ -38,7 +38,7 @@ _NOT_OURS = {
     Owner.OTHER: "this node does not publish it",
     Owner.DEVICE_PLUGIN: "this node advertises it as nvidia.com/gpu",
 }
-_ADVICE = "remove that stack from this node, or assign it other GPUs (see docs/migrate/coexistence.md)"
+_ADVICE = "remove that stack from this node, or assign it other GPUs (see docs/migrate/node-by-node.md#beside-other-gpu-stacks)"
 _WAIT = "unless it restarts, the GPUs return within six minutes"
 _DELETE = (
     "delete the pods that have {} from the device plugin, because kubelet cannot start other containers with that resource "

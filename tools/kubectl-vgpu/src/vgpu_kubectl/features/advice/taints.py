@@ -13,7 +13,7 @@ _TAINT_ADVICE = {
     "still-in-use": "the node keeps them reserved for an earlier pod, which its Events name: "
     "docs/operate/failure-modes.md#containers-that-outlive-their-pod",
     "other-gpu-stack": "remove the other GPU stack from the node, or give it other GPUs; they return within six "
-    "minutes of a device plugin's removal: docs/migrate/coexistence.md",
+    "minutes of a device plugin's removal: docs/migrate/node-by-node.md#beside-other-gpu-stacks",
     "mig-blocked": "an instance that is not published occupies their memory slices; check gpu-setup's log and "
     "`nvidia-smi mig -lgi`: docs/operate/mig.md",
     "gpu-lost": "`nvidia-smi` and `dmesg` on the node show the cause; load the driver if it is unloaded, and otherwise reset the "
