@@ -10,26 +10,17 @@ from pathlib import Path
 import pytest
 
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
-from vgpu_simulator.containerd import image
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.deployment import UNASKED
-from vgpu_testkit.cluster.vgpu.pods import Namespace
+from vgpu_testkit.cluster.vgpu.pods import SLEEP, Namespace
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.cluster.vgpu.webhook import changes_old_names, converts_short_form
-from vgpu_testkit.containerd.vgpu_node import Slice
+from vgpu_testkit.containerd.vgpu_node import IMAGE, Slice
+from vgpu_testkit.examples import yaml_blocks
 
 _ROOT = Path(__file__).parents[2]
-_DOCS = _ROOT / "docs/migrate"
 _OLD_NAMES = _ROOT / "deploy/kustomize/components/old-names"
-
-
-@pytest.fixture(scope="module")
-def documented_image(vgpu: VgpuCluster, native: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
-    """The image that the manifests name, of busybox and `read-limits`."""
-    archive = tmp_path_factory.mktemp("image") / "image.tar"
-    image.write_image(archive, name="docker.io/library/ubuntu:24.04", files={"/bin/read-limits": native / "read-limits"})
-    vgpu.cluster.containerd.import_image(archive)
 
 
 @pytest.fixture
@@ -53,23 +44,22 @@ def short_form(vgpu: VgpuCluster) -> Iterator[None]:
     kubectl(vgpu.cluster, "label", "namespace", "default", f"{UNASKED}=off")
 
 
-@pytest.mark.usefixtures("documented_image", "old_names")
+@pytest.mark.usefixtures("old_names")
 @pytest.mark.parametrize(
-    ("document", "names", "expected"),
+    ("page", "expected"),
     [
-        ("from-hami.md", ("notebook-hami", "notebook"), Slice(memory_bytes=8 * GIB, cores_percent=30)),
-        ("from-vgpu-manager.md", ("trainer-vgpu-manager", "trainer"), Slice(memory_bytes=1 * GIB, cores_percent=10)),
+        ("docs/migrate/from-hami.md", Slice(memory_bytes=8 * GIB, cores_percent=30)),
+        ("docs/migrate/from-vgpu-manager.md", Slice(memory_bytes=1 * GIB, cores_percent=10)),
     ],
 )
-def test_the_pod_of_another_stack_has_the_same_limits_as_it_is_and_with_a_claim(
-    namespace: Namespace, tmp_path: Path, document: str, names: tuple[str, str], expected: Slice
+def test_the_limits_of_another_stack_give_the_same_share_as_they_are_and_in_the_short_form(
+    namespace: Namespace, page: str, expected: Slice
 ) -> None:
-    manifests = re.findall(r"^```yaml\n(.*?)^```", (_DOCS / document).read_text(), re.M | re.S)
+    names = ("legacy", "rewritten")
+    container = {"name": "main", "image": IMAGE, "command": ["/bin/sh", "-c", SLEEP]}
 
-    for name, text in zip(names, manifests, strict=True):
-        manifest = tmp_path / f"{name}.yaml"
-        manifest.write_text(text)
-        namespace.apply(manifest)
+    for name, (limits,) in zip(names, yaml_blocks(page), strict=True):
+        namespace.create({"metadata": {"name": name}, "spec": {"containers": [container | limits]}})
 
     namespace.wait_running(*names)
     assert [list(namespace.slices_now(name).values()) for name in names] == [[expected], [expected]]
