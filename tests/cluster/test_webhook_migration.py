@@ -29,9 +29,8 @@ _MUTATING = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations
 
 def _documented_overlay(cluster: Cluster, folder: Path) -> dict[str, Object]:
     """The objects of an overlay with the manual's settings, by kind, without those of the short form."""
-    (example,) = re.findall(
-        r"^```yaml\n(components:\n.*?)^```", (_ROOT / "docs/migrate/legacy-names.md").read_text(), re.M | re.S
-    )
+    blocks = re.findall(r"^```yaml\n(.*?)^```", (_ROOT / "docs/operate/install.md").read_text(), re.M | re.S)
+    (example,) = (block for block in blocks if "old-names-settings" in block)
     text = f"resources: [vgpu/overlays/production]\n{example}"
     (folder / "kustomization.yaml").write_text(re.sub(r"\bvgpu/", f"{os.path.relpath(_ROOT, folder)}/deploy/kustomize/", text))
     objects = yaml.load_all(kubectl(cluster, "kustomize", str(folder)), yaml.CSafeLoader)
