@@ -1,6 +1,8 @@
 """Claims for NVIDIA's DRA driver run with their own class, selector and configuration.
 
 Source of the cases: dra-driver-nvidia-gpu demo/specs/quickstart and tests/bats; gpu-operator manifests/state-dcgm.
+They cover gpu-test1 to gpu-test5, gpu-test-mps, gpu-test7 and gpu-test8 as v1, and those of dynamic MIG, time-slicing and MPS.
+gpu-test6 runs with `minor` in place of `index`. The others need passthrough, ComputeDomains, consumable shares or a removed API.
 """
 
 from __future__ import annotations
