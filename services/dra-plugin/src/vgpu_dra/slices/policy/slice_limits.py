@@ -42,10 +42,7 @@ def validate_devices(gpus: Sequence[Sequence[Document]], counter_sets: Sequence[
     return ValidatedDevices(
         gpus=tuple(tuple(device for device in group if device["name"] not in reasons) for group in gpus),
         counter_sets=tuple(counter_set for counter_set in counter_sets if counter_set["name"] in counters),
-        withheld=tuple(
-            f"device {name}: {reason}; see docs/reference/device-attributes.md#withheld-devices"
-            for name, reason in reasons.items()
-        ),
+        withheld=tuple(f"device {name}: {reason}; see docs/reference/device-attributes.md" for name, reason in reasons.items()),
     )
 
 
