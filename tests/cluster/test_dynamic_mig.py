@@ -19,7 +19,7 @@ from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.node.mig_driver import MigDriver
 
-_PAGE = Path(__file__).parents[2] / "docs/use/mig.md"
+_PAGE = Path(__file__).parents[2] / "docs/operate/mig.md"
 
 
 @pytest.fixture(scope="module")

@@ -65,7 +65,7 @@ async def add_templates(bench: Bench) -> None:
 async def test_five_devices_with_the_largest_last_are_rejected_with_the_order_that_works(bench: Bench) -> None:
     error = (
         "these requests could stall the scheduler, which tries every combination of MIG placements when they do not fit; list "
-        "the requests in the order r4, r0, r1, r2, r3: docs/operate/webhook.md#search-limit"
+        "the requests in the order r4, r0, r1, r2, r3: docs/operate/mig.md#search-limit"
     )
 
     assert await errors(bench, FIVE) == (error,)

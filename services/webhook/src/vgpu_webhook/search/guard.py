@@ -1,4 +1,9 @@
-"""Applies the search limit to claims, with the cluster's devices and classes."""
+"""Applies the search limit to claims, with the cluster's devices and classes.
+
+It prevents mistakes, not attacks. It does not see claims from before the first dynamic node or from an outage, the sum of
+ResourceClaims that are created after their pod, slow selectors, DeviceTaintRules for single profiles, or other drivers. A
+dynamic node that was removed counts until the webhook restarts, because an autoscaler may restore it.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +20,7 @@ from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.search.advice import advise, is_admitted
 from vgpu_webhook.search.steps import Step, candidates, placements, read_steps
 
-_PAGE = "docs/operate/webhook.md#search-limit"
+_PAGE = "docs/operate/mig.md#search-limit"
 
 
 def explain_search(cluster: ClusterView, specs: Mapping[str, Document], *, pod: Document | None = None) -> list[str]:

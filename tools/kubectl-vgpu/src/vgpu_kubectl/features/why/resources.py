@@ -161,7 +161,7 @@ def _hint(name: str, snapshot: Snapshot) -> str:
         hints.append(f"the nodes publish only shares, so add {short_form.MEMORY} to its limits")
     elif name.startswith(f"{NVIDIA}mig-") and "mig" in types:
         is_installed = any(resource.startswith(f"{NVIDIA}mig-") for resource in snapshot.classes.extended)
-        unknown = "no DeviceClass has this name; correct the profile, or add a class: docs/use/mig.md#request-a-device"
+        unknown = "no DeviceClass has this name; correct the profile, or add a class: docs/operate/mig.md#request-a-device"
         hints.append(unknown if is_installed else _without_component("mig-manager", snapshot))
     elif name != WHOLE_GPU_RESOURCE and not name.startswith((f"{WHOLE_GPU_RESOURCE}.", f"{NVIDIA}mig-")):
         how = (

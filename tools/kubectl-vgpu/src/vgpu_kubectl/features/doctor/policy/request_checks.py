@@ -187,7 +187,7 @@ def _remedy(resource: str, served: Collection[str | None]) -> str:
     if resource.endswith(".shared"):
         return "add components/device-plugin (Helm: components.device-plugin=true), with replicas: docs/use/device-plugin.md"
     if short_form.GPU in served:
-        return "correct the MIG profile, or add a DeviceClass for it: docs/use/mig.md#request-a-device"
+        return "correct the MIG profile, or add a DeviceClass for it: docs/operate/mig.md#request-a-device"
     advice = "on Kubernetes 1.36 or newer, add components/extended-resource (Helm: components.extended-resource=true)"
     return advice if resource == short_form.GPU else f"{advice}; device-plugin serves it only with the migStrategy mixed"
 

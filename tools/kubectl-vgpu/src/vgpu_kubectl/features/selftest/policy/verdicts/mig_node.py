@@ -12,7 +12,7 @@ _SLOW_S = 5.0  # half of the deadline of a call to gpu-setup
 _UNMONITORED = f'vgpu_dra_tainted_gpus{{effect="None",key="{driver.NAME}/unmonitored"}}'
 _HEALTH_GATE = 'vgpu_dra_feature_gate{gate="NVMLDeviceHealthCheck"}'
 _LISTENER = "check that the node's vgpu-gpu-setup pod is ready and has dra-plugin's version: docs/operate/gpu-health.md#mig"
-_SLOW = "Prepare may time out and be retried; check the node for programs that query NVML often: docs/operate/mig.md#slow-nvml"
+_SLOW = "Prepare may time out and be retried; check the node for programs that query NVML often: docs/operate/mig.md"
 
 
 def validate_node(metrics: bytes) -> list[Check]:
