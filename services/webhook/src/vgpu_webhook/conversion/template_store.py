@@ -1,4 +1,7 @@
-"""Creates the template of a converted pod when the first pod needs it, and deletes it when no pod references it."""
+"""Creates the template of a converted pod when the first pod needs it, and deletes it when no pod references it.
+
+Each day has its own template, so a ResourceQuota on their number must allow three for each distinct request.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 A webhook that does not know DRA can drop the claims after ours has added them. The API server then reinvokes ours, but it may
 reinvoke the other one afterwards. So only the validating phase sees the final pod.
+
+If only our annotation or label is dropped, the pod has its share, but ResourceQuotas do not count it. Budgets do.
 """
 
 from __future__ import annotations
