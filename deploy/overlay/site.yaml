@@ -1,5 +1,5 @@
-# Settings for all pods of the driver: see docs/operate/install.md. Each is optional, and overrides the value of your platform. Your
-# patches override both. The namespace is in kustomization.yaml.
+# Settings for all pods of the driver: see docs/operate/install.md. Each is optional, and overrides the value of your platform.
+# Your patches override both. The namespace is in kustomization.yaml.
 #
 # If kustomize says "is missing for replacement source", the key that it names has no value. "nothing selected by SiteSettings"
 # means that this file is not in `resources`. Without components/site, kubectl rejects this kind, and applies the defaults.
