@@ -11,6 +11,11 @@ ROOT = Path(__file__).parents[2]
 # These start no cluster, or one of their own. `manual.NOT_RUN` says what runs them.
 MAKE_TARGETS = {"make demo", "make test", "make playground"}
 ONE_NODE = manual.ONE_NODE_PAGES[0]
+# The pages that every operator follows, from the demo to the removal.
+FIRST_TIER = (
+    *("README.md", "docs/quickstart.md", "docs/concepts.md", "docs/operate/requirements.md", "docs/operate/setup.md", ONE_NODE),
+    *("docs/use/claims.md", "docs/use/limits.md", "docs/operate/upgrade.md", "docs/operate/uninstall.md"),
+)
 
 
 def test_each_block_that_a_test_selects_by_its_text_is_on_its_page_once():
@@ -24,7 +29,7 @@ def test_a_cluster_test_pastes_each_block_of_the_first_tier():
     selected = _selected("cluster") | _selected("support/vgpu_testkit/cluster/**")
     pasted = {manual.step_with(page, text).commands for page, text in selected}
     pasted |= {step.commands for step in manual.steps_in_order() if manual.NOT_RUN.keys().isdisjoint(step.commands)}
-    blocks = [(page, step.commands) for page in _first_tier() if page != ONE_NODE for step in manual.steps_of(page)]
+    blocks = [(page, step.commands) for page in FIRST_TIER if page != ONE_NODE for step in manual.steps_of(page)]
 
     assert len(blocks) > 20
     assert [(page, commands[0]) for page, commands in blocks if commands not in pasted and set(commands) - MAKE_TARGETS] == [], (
@@ -33,10 +38,9 @@ def test_a_cluster_test_pastes_each_block_of_the_first_tier():
 
 
 def test_the_first_tier_marks_its_commands_as_sh_which_is_what_the_tests_read():
-    pages = _first_tier()
-    languages = {(page, language) for page in pages for language in re.findall(r"(?m)^ *```(\w+)", (ROOT / page).read_text())}
+    languages = {(page, name) for page in FIRST_TIER for name in re.findall(r"(?m)^ *```(\w+)", (ROOT / page).read_text())}
 
-    assert {"README.md", "docs/quickstart.md", ONE_NODE, "docs/operate/uninstall.md"} < set(pages)
+    assert (ONE_NODE, "sh") in languages
     assert {(page, language) for page, language in languages if language not in ("sh", "text", "yaml")} == set()
 
 
@@ -50,12 +54,6 @@ def test_a_text_block_is_the_output_of_a_command_only_in_the_same_section():
     page = "```sh\nid\n```\n\nIt prints:\n\n```text\nroot\n```\n\n```sh\nsync\n```\n\n## Errors\n\n```text\nfailed\n```\n"
 
     assert [(step.commands, step.shown) for step in manual._steps(page)] == [(("id",), ("root",)), (("sync",), ())]
-
-
-def _first_tier():
-    """Returns README, and the pages in the numbered list of the index."""
-    numbered = re.search(r"(?ms)^1\. .*?\n\n", (ROOT / "docs/README.md").read_text())[0]
-    return ["README.md", *(f"docs/{page}" for page in re.findall(r"\]\((.*?)\)", numbered))]
 
 
 @cache
