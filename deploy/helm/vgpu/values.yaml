@@ -228,7 +228,7 @@ simulatedGpus:
   # static: each of those has a small and a large device. empty: they have no instances, for dynamic MIG.
   migLayout: static
 
-# `helm test`. See docs/use/selftest.md.
+# `helm test`. See docs/use/doctor.md#self-test.
 selfTest:
   enabled: true
   # Default: the scheduler's choice.

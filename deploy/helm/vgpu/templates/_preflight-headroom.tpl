@@ -1,6 +1,7 @@
 {{/*
 Finds the nodes on which the scheduler would preempt other pods for ours. `kubectl vgpu doctor` has the same rules in headroom.py.
 Amounts are those of vgpu.requests. The templates fill in the dicts that they get, because JSON is slow for a large cluster.
+An upgrade that only reverts a change made with kubectl is missed, because the pod template's checksum stays the same.
 */}}
 
 {{/* (context): an error, or nothing. It is not among the findings, which are computed twice, because it lists all pods. */}}

@@ -11,7 +11,7 @@ no nodes to check, so it gets warnings only.
   {{- end }}
   {{- with $errors }}
     {{- $words := include "vgpu.preflight.isFirst" $ | empty | ternary (list "upgrade" "upgrade") (list "installation" "install") }}
-    {{- fail (printf "this %s cannot work:\n- %s\nTo %s anyway, set preflight=false. See docs/reference/preflight.md" (first $words) (join "\n- " .) (last $words)) }}
+    {{- fail (printf "this %s cannot work:\n- %s\nTo %s anyway, set preflight=false. See docs/use/doctor.md#preflight-checks" (first $words) (join "\n- " .) (last $words)) }}
   {{- end }}
 {{- end }}
 

@@ -28,7 +28,7 @@ def test_an_unknown_node_fails_with_one_line_for_each_check(terminal: Terminal) 
 
 @pytest.mark.parametrize(
     ("hidden", "message", "page"),
-    [([], "no vgpu-manager pod runs on any node", "setup.md"), (["pods"], "cannot list resource", "selftest.md#permissions")],
+    [([], "no vgpu-manager pod runs on any node", "setup.md"), (["pods"], "cannot list resource", "doctor.md#permissions")],
 )
 def test_an_installation_that_is_not_found_is_reported_as_json(
     terminal: Terminal, hidden: list[str], message: str, page: str

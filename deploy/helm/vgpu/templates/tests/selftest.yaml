@@ -1,5 +1,5 @@
 {{- /*
-The permissions are those of docs/use/selftest.md. They are not hooks: Helm 3's `test --logs` takes every test hook for a pod.
+The permissions are those of docs/use/doctor.md#permissions. They are not hooks: Helm 3's `test --logs` takes every test hook for a pod.
 The pod stays after it succeeds, for the same option.
 */ -}}
 {{- if .Values.selfTest.enabled }}

@@ -31,7 +31,7 @@ from vgpu_state.files.selftest_log import ProbeStep, decode_results
 from vgpu_state.usage import NodeUsage
 
 _BLOCKED_S = 15  # longer than the scheduler's backoff: the pod can be unschedulable only because it is older than its claim
-_PERMISSIONS = "ask an administrator to run this command, or for the permissions in docs/use/selftest.md#permissions"
+_PERMISSIONS = "ask an administrator to run this command, or for the permissions in docs/use/doctor.md#permissions"
 _SHARE = kinds.Scope(kind=kinds.SHARE)
 
 

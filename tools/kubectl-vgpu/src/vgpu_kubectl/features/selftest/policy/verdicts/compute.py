@@ -10,6 +10,7 @@ from vgpu_kubectl.features.selftest.policy.verdicts import remedies
 from vgpu_state.files.selftest_trials import GRAPH_COUNT, LaunchResult, Lookup, OverheadResult
 
 # Percent of the unlimited rate. Build 3d7f66d has allowed up to 88, and a share without a limit gets about 100.
+# No real GPU has confirmed the range that passes.
 _LEAST, _MOST, _UNLIMITED = 15, 45, 93
 _IDLE_PERCENT = 80  # how much of the time the control's kernels must run
 _UNLIMITED_DEFECTS = {"cuLaunchKernelEx": "compute-ex-unlimited", "cuGraphLaunch": "compute-graphs-after-256"}
