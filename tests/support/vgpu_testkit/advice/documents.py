@@ -46,7 +46,7 @@ def objects_of(model: Model) -> dict[str, list[Object]]:
     objects: dict[str, list[Object]] = {resource: [] for resource in _RESOURCES}
     named = {}  # Pods have their ReplicaSet in common, and equal shares their template.
     for service in model.services:
-        for document in _documents(service):
+        for document in _documents(model, service):
             document["metadata"]["namespace"] = service.namespace
             named[document["kind"], service.namespace, document["metadata"]["name"]] = document
     for (kind, _, _), document in named.items():
@@ -107,7 +107,8 @@ def template_of(service: Service, sizes_mib: dict[str, int]) -> Object:
             "image": IMAGE,
             "resources": {
                 "requests": {"cpu": f"{POD_MILLICORES // len(sizes_mib)}m"},
-                "limits": {"manager.nvidia.com/memory": f"{mib}Mi"},
+                "limits": {"manager.nvidia.com/memory": f"{mib}Mi"}
+                | ({"manager.nvidia.com/max-memory": f"{max(service.max_mib, mib)}Mi"} if service.max_mib else {}),
             },
         }
         for name, mib in sizes_mib.items()
@@ -143,7 +144,7 @@ def _object(kind: str, name: str, *owners: Object) -> Object:
     return {"apiVersion": _VERSIONS.get(kind, "apps/v1"), "kind": kind, "metadata": _metadata(name, *owners)}
 
 
-def _documents(service: Service) -> Iterator[Object]:
+def _documents(model: Model, service: Service) -> Iterator[Object]:
     workload = workload_of(service)
     ready = len(service.running)
     workload["status"] = {"ready" if service.kind == "Job" else "readyReplicas": ready, "replicas": len(service.pods)}
@@ -158,7 +159,7 @@ def _documents(service: Service) -> Iterator[Object]:
     for pod in service.pods:
         owner = _replica_set(service, workload, pod.template_mib) if service.has_deployment else workload
         yield from [owner] if service.has_deployment else []
-        yield from _pod_documents(service, pod, [] if service.kind == "Pod" else [owner])
+        yield from _pod_documents(model, service, pod, [] if service.kind == "Pod" else [owner])
 
 
 def _replica_set(service: Service, deployment: Object, sizes_mib: dict[str, int]) -> Object:
@@ -173,7 +174,7 @@ def _revision(sizes_mib: dict[str, int]) -> str:
     return f"{zlib.crc32(json.dumps(sizes_mib).encode()):08x}"
 
 
-def _pod_documents(service: Service, pod: Pod, owners: list[Object]) -> Iterator[Object]:
+def _pod_documents(model: Model, service: Service, pod: Pod, owners: list[Object]) -> Iterator[Object]:
     written = {"apiVersion": "v1", "kind": "Pod", **template_of(service, pod.template_mib)}
     written["metadata"] |= _metadata(pod.name, *owners)
     if service.has_deployment or service.kind == "StatefulSet":
@@ -188,7 +189,7 @@ def _pod_documents(service: Service, pod: Pod, owners: list[Object]) -> Iterator
     templates = {template["metadata"]["name"]: dict(template) for template in changes.templates}
     yield from (document, *templates.values())
     for entry in document["spec"]["resourceClaims"]:
-        yield _claim(pod, document, entry["name"], templates[entry["resourceClaimTemplateName"]])
+        yield _claim(model, pod, document, entry["name"], templates[entry["resourceClaimTemplateName"]])
         yield from _extensions(pod.shares[entry["name"]], document, entry["name"])
 
 
@@ -200,7 +201,7 @@ def _pod_status(pod: Pod) -> Object:
     return status | claims | {"containerStatuses": [status["containerStatuses"][0] | {"name": name} for name in pod.shares]}
 
 
-def _claim(pod: Pod, document: Object, container: str, template: Object) -> Object:
+def _claim(model: Model, pod: Pod, document: Object, container: str, template: Object) -> Object:
     claim, share = {"kind": "ResourceClaim", **deepcopy(template["spec"])}, pod.shares[container]
     claim["metadata"] = claim.get("metadata", {}) | _metadata(f"{pod.name}-{container}", document)
     if card := share.card:
@@ -208,6 +209,8 @@ def _claim(pod: Pod, document: Object, container: str, template: Object) -> Obje
         reading = ClaimReading(
             pod=pod.name, pod_uid=_uid(pod.name), container=container, part=part, capacity_bytes=card.mib * MIB
         )
+        if share.max_mib:
+            reading = replace(reading, unreserved_bytes=(card.mib - sum(other.mib for other in model.shares_on(card))) * MIB)
         data = json.loads(encode_data([reading], time_s=time.time()))
         usage = {"driver": "manager.nvidia.com", "pool": card.node, "device": part.device, "data": data}
         claim["status"] = allocation_of(card, claim, document) | {"devices": [usage]}
@@ -263,13 +266,14 @@ def _part(pod: Pod, container: str, card: Card) -> DeviceUsage:
     """Returns the usage after a day of constant work."""
     share = pod.shares[container]
     used_mib = _measured_mib(share, card)
-    at_limit_s = 86_400 if used_mib >= 0.95 * share.mib else 0
+    at_limit_s = 86_400 if used_mib >= 0.95 * (share.max_mib or share.mib) else 0
     return DeviceUsage(
         gpu_uuid=card.gpu.uuid,
         device=card.gpu.vgpu_device,
         claim=f"{pod.name}-{container}",
         extensions=tuple(share.extensions_mib),
         memory_limit_bytes=share.mib * MIB,
+        memory_max_bytes=share.max_mib * MIB or None,
         memory_used_bytes=used_mib * MIB,
         memory_peak_bytes=used_mib * MIB,
         compute_used_percent=8,
@@ -284,11 +288,12 @@ def _part(pod: Pod, container: str, card: Card) -> DeviceUsage:
 
 def _measured_mib(share: Share, card: Card) -> int:
     """Returns what NVML reports. An allocation beyond the resident part of an oversubscribed share is managed as a whole."""
-    return share.peak_mib if share.peak_mib * card.percent <= share.mib * 100 else min(_MISSED_MIB, share.peak_mib)
+    is_resident = share.max_mib or share.peak_mib * card.percent <= share.mib * 100
+    return share.peak_mib if is_resident else min(_MISSED_MIB, share.peak_mib)
 
 
 def _log(service: Service, share: Share) -> str:
-    if share.need_mib <= share.mib or not service.logs_errors:
+    if share.need_mib <= (share.max_mib or share.mib) or not service.logs_errors:
         return "ready"
     return (
         f"torch.OutOfMemoryError: CUDA out of memory. Tried to allocate {share.need_mib - share.mib + 8}.00 MiB. "

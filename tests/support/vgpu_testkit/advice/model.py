@@ -40,12 +40,16 @@ class Card:
 
 @dataclass(eq=False, slots=True)
 class Share:
-    """The share of a container whose program needs `need_mib`. It has no card while its pod waits."""
+    """The share of a container whose program needs `need_mib`. It has no card while its pod waits.
+
+    A borrower has `max_mib`, and gets what it needs until `Model` stops it.
+    """
 
     own_mib: int
     need_mib: int
     card: Card | None = None
     extensions_mib: dict[str, int] = field(default_factory=dict)
+    max_mib: int = 0
 
     @property
     def mib(self) -> int:
@@ -53,7 +57,11 @@ class Share:
 
     @property
     def peak_mib(self) -> int:
-        return min(self.need_mib, self.mib - 8)
+        return self.need_mib if self.max_mib else min(self.need_mib, self.mib - 8)
+
+    @property
+    def borrowed_mib(self) -> int:
+        return max(self.peak_mib - self.mib, 0)
 
 
 @dataclass(eq=False, slots=True)
@@ -75,6 +83,7 @@ class Service:
 
     `kind` is Deployment, StatefulSet, Job, Pod, InferenceService (which owns a Deployment) or RayCluster (of which all such
     services are worker groups). `node` is its node selector, if any. `max_replicas` is its autoscaler's, if any.
+    `max_mib` is the maximum of its containers, if they borrow.
     """
 
     name: str
@@ -87,6 +96,7 @@ class Service:
     strategy: Object = field(default_factory=dict)
     node: str = ""
     max_replicas: int = 0
+    max_mib: int = 0
     pods: list[Pod] = field(default_factory=list)
 
     @property
@@ -99,7 +109,10 @@ class Service:
 
 
 class Model:
-    """A cluster, as an administrator or a tenant of `OWN_NAMESPACE` uses it. A budget or quota of 0 is none."""
+    """A cluster, as an administrator or a tenant of `OWN_NAMESPACE` uses it. A budget or quota of 0 is none.
+
+    `takers` has the service of each new pod or extension for which a borrower was stopped.
+    """
 
     def __init__(self, cards: list[Card], *, random: Random, is_tenant: bool) -> None:
         self.cards = cards
@@ -108,6 +121,7 @@ class Model:
         self.services: list[Service] = []
         self.budget_mib = 0
         self.quota_mib = 0
+        self.takers: list[Service] = []
         self._random = random
 
     @property
@@ -122,8 +136,10 @@ class Model:
         """Executes a command of kubectl, and lets the controllers and the scheduler finish."""
         match shlex.split(command):
             case ["kubectl", "set", "resources", name, "-n", "default", "-c", container, limits]:
-                size = limits.removeprefix("--limits=manager.nvidia.com/memory=").partition(",")[0]
-                self.service(name).template_mib[container] = parse_mib(size)
+                sizes = dict(pair.split("=") for pair in limits.removeprefix("--limits=").split(","))
+                self.service(name).template_mib[container] = parse_mib(sizes["manager.nvidia.com/memory"])
+                if maximum := sizes.get("manager.nvidia.com/max-memory"):
+                    self.service(name).max_mib = parse_mib(maximum)
             case ["kubectl", "patch", name, "-n", "default", "-p", patch]:
                 self.service(name).strategy |= json.loads(patch)["spec"]["strategy"]
             case ["kubectl", "scale", name, "-n", "default", replicas]:
@@ -157,6 +173,18 @@ class Model:
         has_compute = sum(SHARE_CORES + len(share.extensions_mib) for share in shares) < 100
         return card.mib - sum(share.mib for share in shares) if has_compute else 0
 
+    def lent_mib(self, card: Card) -> int:
+        return sum(share.borrowed_mib for share in self.shares_on(card))
+
+    def reclaim(self, taker: Service) -> None:
+        """Stops the borrowers of each card whose shares lack their memory. Every share of the model is in use."""
+        for card in self.cards:
+            shares = self.shares_on(card)
+            if self.lent_mib(card) > card.mib - sum(share.mib for share in shares):
+                self.takers.append(taker)
+                for share in (share for share in shares if share.borrowed_mib):
+                    share.need_mib = share.mib // 2
+
     def shares_on(self, card: Card) -> list[Share]:
         return [share for service in self.services for pod in service.pods for share in pod.shares.values() if share.card is card]
 
@@ -171,6 +199,7 @@ class Model:
         for node in self._random.sample(nodes, len(nodes)):
             if self.used_millicores(node) + POD_MILLICORES <= self.millicores[node] and self._allocate(pod, node):
                 pod.node = node
+                self.reclaim(service)
                 return
 
     def _allocate(self, pod: Pod, node: str) -> bool:
@@ -222,7 +251,7 @@ class Model:
         if service.namespace == OWN_NAMESPACE and (is_over_quota or not self.budget_allows(mib)):
             return False
         suffix = len(service.pods) if service.kind == "StatefulSet" else f"{self._random.getrandbits(24):06x}"
-        shares = {container: Share(mib, service.need_mib[container]) for container, mib in service.template_mib.items()}
+        shares = {name: Share(mib, service.need_mib[name], max_mib=service.max_mib) for name, mib in service.template_mib.items()}
         service.pods.append(Pod(f"{service.name}-{suffix}", shares))
         return True
 

@@ -2,7 +2,8 @@
 
 A warning does not make a command safe. Tests reject a printed command that has no shape here, so a new one needs its reason.
 
-Any new or larger share can take back memory that is lent, and dra-plugin then stops a borrower. Its maximum consents to that.
+A new or larger share can take memory that is lent, and dra-plugin then stops its borrower. Where the user can see such a loan,
+`Facts.protect_borrowers` puts an edit into words, and `resize` needs --force.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ class Shape:
 
 _ONLY_IF_HARMLESS = (
     "`changes.plan_edit` keeps it only for a Deployment that runs each old pod until a new one is ready, for a CronJob, whose "
-    "current Jobs it does not change, and for a workload without a running pod. A new pod can stop a borrower"
+    "current Jobs it does not change, and for a workload without a running pod"
 )
 _WORKLOAD = r"(deployment|statefulset|daemonset|cronjob)/\S+"
 
@@ -40,7 +41,7 @@ SHAPES = (
     Shape(
         "resize",
         re.compile(r"vgpu resize (?!.*--force).*"),
-        "The scheduler and the webhook decide, and a rejected resize changes nothing. One that succeeds can stop a borrower",
+        "The scheduler and the webhook decide, and a rejected resize changes nothing",
     ),
     Shape("set resources", re.compile(rf"set resources {_WORKLOAD} .*"), _ONLY_IF_HARMLESS),
     Shape(
@@ -59,6 +60,11 @@ SHAPES = (
         "The pod waits, and its controller replaces it. A running pod is named only to stop it: it is idle, or it blocks its "
         "node with a device of a removed device plugin",
         stops_pods=True,
+    ),
+    Shape(
+        "force deletion",
+        re.compile(r"delete pod/\S+ --timeout=5m --force"),
+        "The pod is already deleted, and none of its containers runs",
     ),
     Shape("stop", re.compile(r"scale \S+ --replicas=0"), "It is printed only to stop a workload that is idle", stops_pods=True),
     Shape(

@@ -128,6 +128,7 @@ class _ModelApi(WritableApi):
             new["status"] = {"phase": "Pending", "conditions": [documents.NO_ROOM]}
             return
         share.extensions_mib[name] = _requested_mib(claim)
+        self._model.reclaim(self._model.service(name))
         claim["status"] = documents.allocation_of(share.card, claim, new)
         new["spec"]["nodeName"], new["status"]["phase"] = pod.node, "Running"
 

@@ -116,7 +116,7 @@ class Shares:
                 ", ".join(share["findings"]),
                 share["suggested"]["memory_bytes"] / GIB,
                 share["suggested"]["cores_percent"],
-                [action["command"] or action["change"] for action in share["actions"]],
+                [action["command"] or "; ".join([action["change"], *action["details"]]) for action in share["actions"]],
             )
             for share in self.found(*arguments)
         }

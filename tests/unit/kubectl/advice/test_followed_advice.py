@@ -4,17 +4,20 @@ import json
 import os
 import re
 from dataclasses import replace
+from functools import partial
 from random import Random
 
 import pytest
 
-from vgpu_testkit.advice.clusters import ROLLING, random_cluster
+from vgpu_testkit.advice.clusters import ROLLING, lending_cluster, oversized_cluster, random_cluster
 from vgpu_testkit.advice.model import Card, Model, Service, parse_mib
 from vgpu_testkit.advice.shapes import find_shape
 from vgpu_testkit.advice.view import commands_in, run_plugin
+from vgpu_testkit.advice.words import size_edits_in, strategy_edits_in
 from vgpu_testkit.used_machine.scene import RTX_2070
 
 SEEDS = range(int(os.environ.get("VGPU_ADVICE_SEEDS", "25")))
+CLUSTERS = pytest.mark.parametrize("cluster", [random_cluster, lending_cluster])
 NAMED_SIZE = re.compile(r"`manager.nvidia.com/memory: (\w+)` in the limits of container (\w+)")
 CLOSEST_SIZE = re.compile(r"the closest size that fits is `--memory (\w+)`")
 
@@ -28,9 +31,11 @@ def follow(model, text, depth=0):
         before = {service: running_peaks(service) for service in model.services}
         service = model.service(command)
         template_mib = dict(service.template_mib)
+        model.takers.clear()
 
         printed = run_plugin(model, command) if command.startswith("kubectl vgpu") else model.run(command) or ""
 
+        assert service not in model.takers, f"{command} has stopped a borrower"
         for other, peaks in before.items():
             assert_unharmed(other, peaks, command)
         if command.startswith("kubectl patch"):
@@ -42,8 +47,16 @@ def follow(model, text, depth=0):
         follow(model, "\n".join([printed, *retries]), depth + 1)
 
 
+def follow_words(model, text, edits_in):
+    """Runs the commands in the text, and then makes the edits that it only names."""
+    follow(model, text)
+    for command in edits_in(text):
+        model.run(command)
+
+
 def running_peaks(service):
-    return {pod: {container: share.peak_mib for container, share in pod.shares.items()} for pod in service.running}
+    """A loan does not count, because no size of a share guarantees it."""
+    return {pod: {name: share.peak_mib - share.borrowed_mib for name, share in pod.shares.items()} for pod in service.running}
 
 
 def assert_unharmed(service, peaks, command):
@@ -68,16 +81,18 @@ def full_shares_with_room(model, service, pod):
         share
         for share in pod.shares.values()
         if share.card
-        and share.need_mib > share.mib
+        and share.need_mib > (share.max_mib or share.mib)
         and (service.logs_errors or share.card.percent <= 100)
-        and (added_mib := 2 * share.need_mib - share.mib + 1024) <= model.free_mib(share.card) - share.card.desktop_mib
+        and (added_mib := 2 * share.need_mib - share.mib + 1024)
+        <= model.free_mib(share.card) - model.lent_mib(share.card) - share.card.desktop_mib
         and model.budget_allows(added_mib)
     ]
 
 
+@CLUSTERS
 @pytest.mark.parametrize("seed", SEEDS)
-def test_following_why_keeps_every_replica_and_grows_a_full_share_that_has_room(seed):
-    model = random_cluster(seed)
+def test_following_why_keeps_every_replica_and_grows_a_full_share_that_has_room(seed, cluster):
+    model = cluster(seed)
     for service in model.own_services:
         for pod in dict.fromkeys([service.pods[-1], service.pods[0]]):
             if pod not in service.pods:
@@ -93,9 +108,10 @@ def test_following_why_keeps_every_replica_and_grows_a_full_share_that_has_room(
             assert not full or [share.mib for share in full] > sizes_mib or len(pod.shares) > 1, "the resize has failed"
 
 
+@CLUSTERS
 @pytest.mark.parametrize("seed", SEEDS)
-def test_following_recommend_keeps_every_replica_and_comes_to_an_end(seed):
-    model = random_cluster(seed)
+def test_following_recommend_keeps_every_replica_and_comes_to_an_end(seed, cluster):
+    model = cluster(seed)
     for _ in range(12):
         before = [share.mib for share in model.own_shares]
         for advice in json.loads(run_plugin(model, "kubectl vgpu recommend -o json"))["recommendations"]:
@@ -112,9 +128,10 @@ def test_following_recommend_keeps_every_replica_and_comes_to_an_end(seed):
     assert [pod.name for service, pod in pods if full_shares_with_room(model, service, pod)] == [], "a resize is withheld"
 
 
+@CLUSTERS
 @pytest.mark.parametrize("seed", SEEDS)
-def test_following_resize_keeps_every_replica_whatever_size_the_user_has_tried(seed):
-    model = random_cluster(seed)
+def test_following_resize_keeps_every_replica_whatever_size_the_user_has_tried(seed, cluster):
+    model = cluster(seed)
     for number, service in enumerate((service for service in model.own_services if service.running), seed):
         pod, mib = service.running[-1], service.running[-1].shares["main"].mib
         has_workload = service.kind not in ("Pod", "RayCluster") and number % 3
@@ -125,14 +142,36 @@ def test_following_resize_keeps_every_replica_whatever_size_the_user_has_tried(s
 
         text = run_plugin(model, f"kubectl vgpu resize {subject} -c main --memory {size_mib}Mi")
 
+        assert service not in model.takers, text
         assert_named_sizes_cover_the_peaks(service, text)
         follow(model, text)
+
+
+@pytest.mark.parametrize("has_waiting_pod", [False, True])
+@pytest.mark.parametrize("seed", SEEDS)
+def test_following_commands_and_words_on_a_full_card_ends_with_all_pods_running(seed, has_waiting_pod):
+    """An edit in words can stop a replica for a while, as its risk says. A command cannot."""
+    model = oversized_cluster(seed, has_waiting_pod=has_waiting_pod)
+    deployments = [service for service in model.services if service.has_deployment]
+    sizes_mib = [service.template_mib["main"] for service in deployments]
+
+    follow_words(model, run_plugin(model, "kubectl vgpu recommend"), size_edits_in)
+    for service in deployments * 3:
+        for pod in [pod for pod in service.pods if not pod.node][:1]:
+            text = run_plugin(model, f"kubectl vgpu why {pod.name}")
+            follow_words(model, text, partial(strategy_edits_in, deployment=service.name))
+
+    for service in model.services:
+        assert [pod.template_mib for pod in service.running] == [service.template_mib] * service.replicas, service.name
+        assert service.pods == service.running
+    for service, mib in zip(deployments, sizes_mib, strict=True):
+        assert service.need_mib["main"] < service.template_mib["main"] < mib
 
 
 @pytest.mark.parametrize(
     ("is_tenant", "has_rival", "is_completed"), [(False, False, True), (False, True, False), (True, True, False)]
 )
-def test_stalled_rollout_is_completed_only_if_no_pod_can_take_its_gpu(is_tenant, has_rival, is_completed):
+def test_stalled_rollout_is_completed_by_a_command_only_if_no_pod_can_take_its_gpu(is_tenant, has_rival, is_completed):
     """Few random clusters have all that the change of strategy requires."""
     model = Model([Card("node-a", RTX_2070, 100)], random=Random(0), is_tenant=is_tenant)
     web = Service(

@@ -49,7 +49,6 @@ def test_output_has_the_request_the_peak_the_size_what_it_frees_and_the_change(s
         "",
         "Advice for 4 of 5 shares frees 80Gi, 30 %: 0.7 GPUs.",
         "The peaks cover at least 1d.",
-        "TensorFlow fills any share by default, so it always looks tight: docs/use/right-size.md.",
         "Beside a busy neighbor, rare and short requests can look idle. Check before you stop: docs/use/right-size.md.",
     ]
 
@@ -112,14 +111,10 @@ def test_claim_that_holds_all_compute_gets_fewer_cores(shares):
     assert shares.advice() == {"notebook": ("compute too large", 8, 30, [change])}
 
 
-def test_claim_that_holds_all_compute_grows_only_with_a_restart(shares):
+def test_claim_that_holds_all_compute_learns_how_to_become_resizable(shares):
     shares.add(gib=8, peak_gib=8, cores=100, compute_peak_percent=90)
 
-    assert shares.advice()["notebook"][3] == [
-        Mentions(
-            "use a copy of ResourceClaim notebook with `memory: 10Gi`, and recreate pod notebook", "72Gi free, but no compute"
-        )
-    ]
+    assert shares.advice()["notebook"][3] == [Mentions("72Gi free, but no compute", "first recreate the pod with fewer `cores`")]
 
 
 def test_throttled_share_gets_more_cores(shares):
@@ -230,9 +225,7 @@ def test_share_that_fills_its_card_and_fails_learns_of_a_larger_one(shares):
     shares.add(gib=80, peak_gib=79.9, log="CUDA error: out of memory. Tried to allocate 6.00 GiB.")
 
     assert shares.advice()["notebook"][3] == [
-        Mentions(
-            "`memory: 140Gi`, and recreate pod", "GPU 3 of node-a has 0Mi free", "GPU 0 of node-b has the most free memory, 140Gi"
-        )
+        Mentions("GPU 3 of node-a has 0Mi free", "GPU 0 of node-b has the most free memory, 140Gi", "a second pod with 140Gi")
     ]
 
 
@@ -360,10 +353,40 @@ def test_share_that_only_the_budget_holds_back_could_borrow(shares):
     _budget(shares, "43Gi")
     shares.add("api", peak_gib=39, owner=shares.deployment("api"))
 
-    assert shares.lines()[3:8] == [
+    assert shares.lines()[3:10] == [
         "These shares have no room to grow.",
         "  api: make room for 47Gi.",
         "    GPU 3 of node-a has 40Gi free.",
         "    The namespace's GPU budget has 3Gi left.",
-        "    It could borrow that free memory with `manager.nvidia.com/max-memory: 47Gi`: docs/use/borrowing.md",
+        "    Shrink or stop another pod of the namespace, or ask an administrator to raise the budget.",
+        "    It could borrow that free memory with `manager.nvidia.com/max-memory: 47Gi`.",
+        Mentions("Borrowing must be enabled on its node, and a borrower is killed when a share needs its memory"),
     ]
+
+
+@pytest.mark.parametrize(
+    ("container", "has_note"),
+    [
+        ({"image": "jellyfin/jellyfin:10"}, False),
+        ({"image": "tensorflow/tensorflow:2.19.0-gpu"}, True),
+        ({"env": [{"name": "TF_CPP_MIN_LOG_LEVEL", "value": "2"}]}, True),
+        ({"image": "tensorflow/serving", "env": [{"name": "TF_FORCE_GPU_ALLOW_GROWTH", "value": "true"}]}, False),
+    ],
+)
+def test_only_tensorflow_is_told_that_it_fills_any_share(shares, container, has_note):
+    pod, _ = shares.add(gib=8, peak_gib=7.9)
+    pod["spec"]["containers"][0] |= container
+
+    lines = shares.lines()
+
+    assert lines[1] == Mentions("memory too tight")
+    assert ("TensorFlow fills any share by default, so it always looks tight: docs/use/right-size.md." in lines) == has_note
+
+
+def test_only_a_framework_that_fills_a_whole_gpu_is_told_so(shares):
+    pod = shares.add_classic("llm", peak_gib=72)
+    assert [line for line in shares.lines() if "at startup" in line] == []
+
+    pod["spec"]["containers"][0]["image"] = "vllm/vllm-openai:v0.11.0"
+
+    assert shares.lines()[-1] == "vLLM fills a whole GPU at startup, so it never looks too large: docs/use/right-size.md."

@@ -63,7 +63,6 @@ def test_nearly_empty_gpus_get_a_share_and_idle_ones_a_stop(shares, llm):
         "The peaks cover at least 1d.",
         Mentions("full share, `manager.nvidia.com/memory: 160Gi`"),
         "Unlike a whole GPU, a share has approximate compute limits and weaker isolation: docs/use/limits.md.",
-        "vLLM, JAX and TensorFlow fill a whole GPU at startup, so it never looks too large: docs/use/right-size.md.",
     ]
 
 

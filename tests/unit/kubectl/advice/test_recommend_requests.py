@@ -34,7 +34,7 @@ def _requests(shares, monkeypatch, deployments, *, forbidden=()):
 def test_requests_do_not_grow_with_the_workloads(shares, monkeypatch, deployments):
     paths, controllers = _requests(shares, monkeypatch, deployments)
 
-    assert (len(paths), sum(path.endswith("/log") for path in paths), len(controllers)) == (34, 20, deployments)
+    assert (len(paths), sum(path.endswith("/log") for path in paths), len(controllers)) == (35, 20, deployments)
 
 
 @pytest.mark.parametrize(("deployments", "forbidden", "reads"), [(2, (), 4), (6, ("deployments", "replicasets"), 12)])

@@ -52,7 +52,7 @@ def actions(shares):
     return [(action["risk"], action["command"]) for action in shares.found()[0]["actions"]]
 
 
-def test_strategy_is_followed_by_its_risk_and_withheld_beside_a_competitor(tenant):
+def test_strategy_is_followed_by_its_risk_and_the_competitors(tenant):
     stall_rollout(tenant)
     add_pending(tenant.terminal, "hidden")
     add_pending(tenant.terminal, "no-gpu", "default", containers=[{"name": "main"}])
@@ -63,9 +63,8 @@ def test_strategy_is_followed_by_its_risk_and_withheld_beside_a_competitor(tenan
 
     add_pending(tenant.terminal, "batch", "default")
 
-    assert tenant.why("new")[0].partition("predecessor default/old; ")[2] == (
-        "the pending pod default/batch could take the GPU of an old pod that stops first; "
-        "make room, undo the update, or repeat this command when no other pod waits for a GPU"
+    assert tenant.why("new")[0].partition("predecessor default/old; ")[2] == Mentions(
+        "set maxSurge: 0", "(pending now: default/batch)"
     )
 
 
@@ -75,7 +74,7 @@ def test_pending_pod_that_is_being_deleted_does_not_compete(tenant):
         add_pending(tenant.terminal, name, "default")
     tenant.objects["pods"][-1]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
 
-    assert tenant.why("new")[0] == Mentions("the pending pod default/batch could take")
+    assert tenant.why("new")[0] == Mentions("(pending now: default/batch)")
 
 
 @pytest.mark.parametrize(

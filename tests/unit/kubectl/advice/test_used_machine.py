@@ -19,7 +19,9 @@ def recommended(terminal, *workloads, **machine):
 
 
 def actions(found):
-    return [action["command"] or action["change"] for advice in found for action in advice["actions"]]
+    return [
+        action["command"] or "; ".join([action["change"], *action["details"]]) for advice in found for action in advice["actions"]
+    ]
 
 
 def test_full_card_gets_its_holders_and_borrowing_but_no_command(terminal):

@@ -26,6 +26,7 @@ PART = DeviceUsage(
     memory_peak_bytes=2 * GIB,
 )
 BORROWER = "another borrower had the memory"
+UNLENT = "its node had no memory to lend then"
 RESERVED = "shares have reserved the rest of its GPU"
 MAXIMUM = "its maximum is too low"
 UNAVAILABLE = borrowing.unavailable_message("main", cause="its GPU is oversubscribed; use another node")
@@ -70,11 +71,12 @@ class Scene:
     def logs(self, line):
         self.terminal.answers["/api/v1/namespaces/default/pods/llm/log"] = {"status": 200, "text": f"{self.time(10)} {line}\n"}
 
-    def report(self, *, unreserved_gib=4, neighbor_gib=1, neighbor_max=6 * GIB, **changes):
+    def report(self, *, unreserved_gib=4, neighbor_gib=1, neighbor_max=6 * GIB, neighbor_peak_gib=2, **changes):
         """Publishes the usage in the monitor for an administrator, and in the claim's status for a tenant."""
         part, total_bytes = replace(PART, **changes), (2 + unreserved_gib) * GIB
         if self.is_administrator:
             other = replace(PART, claim="photos", memory_used_bytes=neighbor_gib * GIB, memory_max_bytes=neighbor_max)
+            other = replace(other, memory_peak_bytes=neighbor_peak_gib * GIB)
             containers = (
                 ContainerUsage(namespace="default", pod="llm", pod_uid="llm", container="main", parts=(part,)),
                 ContainerUsage(namespace="home", pod="photos", pod_uid="photos", container="main", parts=(other,)),
@@ -102,6 +104,10 @@ class Scene:
     def why(self):
         return [reason for reason in self.tenant.why("llm") if not reason.startswith("it is ")]
 
+    def as_seen(self, cause):
+        """A tenant does not see the borrowers of other namespaces."""
+        return cause if self.is_administrator else cause.replace(BORROWER, UNLENT)
+
     def cause(self):
         facts, remedy = self.why()
         assert "`" not in remedy
@@ -126,7 +132,7 @@ def administrator(terminal):
 def test_harmless_borrowing_needs_no_explanation(scene):
     scene.report(memory_used_bytes=4 * GIB, memory_peak_bytes=4 * GIB)
 
-    assert scene.tenant.why("llm") == [Mentions("it is not pending")]
+    assert scene.tenant.why("llm") == [Mentions("is running on node-a")]
 
 
 @pytest.mark.parametrize(
@@ -144,14 +150,14 @@ def test_denial_has_its_cause_even_after_the_other_borrower_has_freed_its_memory
     scene.report(unreserved_gib=unreserved_gib)
     scene.logs(pytorch(needed_gib))
 
-    assert scene.cause() == cause
+    assert scene.cause() == scene.as_seen(cause)
 
 
 @pytest.mark.parametrize(("peak_mib", "unreserved_gib", "cause"), [(2048, 4, BORROWER), (5000, 4, RESERVED), (6000, 8, MAXIMUM)])
 def test_time_at_the_limit_has_its_cause_without_an_error(scene, peak_mib, unreserved_gib, cause):
     scene.report(unreserved_gib=unreserved_gib, memory_peak_bytes=peak_mib << 20, at_memory_limit_s=60)
 
-    assert scene.cause() == cause
+    assert scene.cause() == scene.as_seen(cause)
 
 
 def test_administrator_sees_who_has_the_loan(administrator):
@@ -175,11 +181,20 @@ def test_administrator_sees_who_has_reserved_the_gpu(administrator):
     assert administrator.why()[0] == Mentions("the shares of GPU 0 leave it at most 1Gi; shares on it: home/photos 1Gi")
 
 
-def test_no_borrower_is_blamed_if_the_gpu_has_no_other(administrator):
-    administrator.report(neighbor_max=None)
+@pytest.mark.parametrize("neighbor", [{"neighbor_max": None}, {"neighbor_peak_gib": 1}])
+def test_no_neighbor_is_blamed_that_has_not_borrowed(administrator, neighbor):
+    administrator.report(**neighbor)
     administrator.logs(pytorch(3))
 
-    assert administrator.cause() == "its node had no memory to lend then"
+    assert administrator.cause() == UNLENT
+
+
+@pytest.mark.parametrize(("peak_gib", "may_be_off"), [(1, True), (2, False)])
+def test_borrower_that_never_had_a_loan_learns_that_borrowing_may_be_off(scene, peak_gib, may_be_off):
+    scene.report(neighbor_peak_gib=1, memory_peak_bytes=peak_gib * GIB)
+    scene.logs(pytorch(3))
+
+    assert (scene.cause(), "borrowing may be off on its node" in scene.why()[0]) == (UNLENT, may_be_off)
 
 
 def test_low_maximum_gets_a_value_that_fits(tenant):
@@ -194,7 +209,7 @@ def test_peak_of_earlier_work_does_not_prove_a_low_maximum(scene, line):
     scene.report(unreserved_gib=8, neighbor_gib=5, memory_peak_bytes=5 * GIB)
     scene.logs(line)
 
-    assert scene.cause() == (BORROWER if scene.is_administrator else f"{BORROWER}, or {MAXIMUM}")
+    assert scene.cause() == (BORROWER if scene.is_administrator else f"{UNLENT}, or {MAXIMUM}")
 
 
 def test_denial_within_the_share_is_explained_as_for_any_share(tenant):
@@ -270,5 +285,5 @@ def test_stop_does_not_explain_another_exit(tenant, ago_s, changes):
 
     reasons = tenant.tenant.why("llm")
 
-    assert reasons[-1] == Mentions("it is not pending")
+    assert reasons[-1] == Mentions("is running on node-a")
     assert [reason for reason in reasons if "was killed" in reason] == []

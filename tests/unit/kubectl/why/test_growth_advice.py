@@ -30,36 +30,42 @@ def test_full_share_without_room_gets_the_facts_and_no_command(terminal):
     text, commands = card.advise("web-0")
 
     assert (text, commands) == (Mentions("try 15Gi; GPU 0 of node-a has 0Mi free; shares on it: default/other 8Gi"), [])
-    assert ("needs more room first" in text, "borrow" in text) == (True, False)
+    assert (text, "borrow" in text) == (Mentions("needs more room first", "shrink or stop one of the other shares"), False)
 
 
-@pytest.mark.parametrize(("kind", "has_risk"), [("Deployment", False), ("StatefulSet", True)])
-def test_move_to_a_larger_gpu_is_named_in_words(terminal, kind, has_risk):
+def test_move_to_a_larger_gpu_is_an_edit_in_words_if_the_old_pod_keeps_running(terminal):
     card = Card(terminal, 12, 40)
-    card.run_full("web-0", 12, card.web(12, kind=kind))
+    card.run_full("web-0", 12, card.web(12))
 
     text, commands = card.advise("web-0")
 
-    assert text == Mentions("GPU 1 of node-a has the most free memory, 40Gi", f"in {kind.lower()}/web, set `{MEMORY}: 15Gi`")
-    assert (commands, "a running pod stops first" in text) == ([], has_risk)
+    assert text == Mentions("GPU 1 of node-a has the most free memory, 40Gi", f"in deployment/web, set `{MEMORY}: 15Gi`")
+    assert (commands, "a running pod stops first" in text) == ([], False)
+
+
+@pytest.mark.parametrize("is_tenant", [False, True])
+@pytest.mark.parametrize(("kind", "spec"), [("Deployment", RECREATE), ("StatefulSet", {}), ("Job", {})])
+def test_no_edit_stops_a_pod_for_a_size_that_none_holds(terminal, kind, spec, is_tenant):
+    card = Card(terminal, 12, 40)
+    card.run_full("web-0", 12, card.web(12, kind=kind, **spec), log="CUDA error: out of memory")
+    if is_tenant:
+        card.set_budget(memory="12Gi")
+        card.hide()
+
+    text, commands = card.advise("web-0")
+
+    remedy = "raise the budget" if is_tenant else "start a second pod with 22Gi, and stop this one only once that runs"
+    assert (text, MEMORY in text, commands) == (Mentions(remedy), False, [])
 
 
 @pytest.mark.parametrize(("other_gib", "advice"), [(60, f"set `{MEMORY}: 20Gi`"), (36, "needs more room first")])
 def test_edit_for_one_replica_takes_nothing_from_a_larger_one(terminal, other_gib, advice):
     card = Card(terminal, 12, other_gib)
-    owner = card.web(12, kind="StatefulSet", replicas=2)
+    owner = card.web(12, replicas=2)
     card.run_full("web-0", 12, owner)
     card.run("web-1", 20, owner, gpu=1, peak_mib=18000)
 
     assert card.advise("web-0") == (Mentions("another replica holds 20Gi", advice), [])
-
-
-def test_stateful_set_in_a_crash_loop_is_told_to_delete_its_pod(terminal):
-    card = Card(terminal, 12, 40)
-    pod = card.run_full("web-0", 12, card.web(12, kind="StatefulSet"), log="CUDA error: out of memory")
-    pod["status"]["containerStatuses"] = [{"name": "main", "ready": False, "state": {"terminated": {"exitCode": 1}}}]
-
-    assert card.advise("web-0") == (Mentions("in statefulset/web, set", "and then delete pod web-0"), [])
 
 
 def test_room_that_a_desktop_uses_is_not_advised_away(terminal):
@@ -104,7 +110,7 @@ def test_resize_says_that_its_room_is_lent(terminal):
 
     text, commands = card.advise("photos")
 
-    assert text == Mentions("has 5Gi free; borrowers use 4Gi of that, and a share that needs it stops them")
+    assert text == Mentions("has 5Gi free; borrowers use 4Gi of that (default/llm), and a share that needs it stops them")
     assert commands == ["kubectl vgpu resize photos -n default --memory 3Gi"]
 
 

@@ -37,7 +37,7 @@ def test_old_pod_holds_what_a_resize_has_added(terminal, gpu_gib, budget):
     assert card.advise("new")[1] == [PATCH]
 
 
-def test_strategy_is_not_offered_while_another_pod_waits_for_a_gpu(terminal):
+def test_strategy_is_only_named_while_another_pod_waits_for_a_gpu(terminal):
     card = Card(terminal, 24)
     card.run("old", 16, card.web(16))
     card.update(16)
@@ -45,9 +45,21 @@ def test_strategy_is_not_offered_while_another_pod_waits_for_a_gpu(terminal):
 
     text, commands = card.advise("new")
 
-    assert (text, "maxSurge" in text, commands) == (Mentions("team-b/batch could take the GPU of an old pod"), False, [])
+    assert (text, commands) == (Mentions("set maxSurge: 0", "that replica is down", "(pending now: team-b/batch)"), [])
     card.objects["pods"].pop()
     assert card.advise("new")[1] == [PATCH]
+
+
+@pytest.mark.parametrize("is_tenant", [False, True])
+def test_rollout_whose_released_room_was_taken_learns_of_recreate(terminal, is_tenant):
+    card = Card(terminal, 24)
+    card.run("old", 12, card.web(12, replicas=2, strategy={"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}))
+    card.run("other", 12)
+    card.update(4)
+    if is_tenant:
+        card.hide()
+
+    assert card.advise("new") == (Mentions("use the strategy Recreate, which stops all old pods at once", "risk"), [])
 
 
 def with_host_port(card):

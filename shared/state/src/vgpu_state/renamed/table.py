@@ -189,6 +189,7 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.features.resize.policy.capacity": "ASK=DRY_RUN_ADVICE Free=FreeCapacity",
     "vgpu_kubectl.features.resize.policy.choice": "Choice=StepChooser listed=format_with_details "
     + _moved(_KUBECTL_METHODS, "StepChooser.detour StepChooser.explain_detour"),
+    "vgpu_kubectl.features.resize.policy.edits": _moved("vgpu_kubectl.features.sizing.changes", "in_words"),
     "vgpu_kubectl.features.resize.policy.obstacles": "NotAdded=ExtensionRejected",
     "vgpu_kubectl.features.resize.policy.plan": _moved(_KUBECTL_ADAPTERS, "plan_attach plan_resize"),
     "vgpu_kubectl.features.resize.policy.progress": "judge_waiting=describe_wait",

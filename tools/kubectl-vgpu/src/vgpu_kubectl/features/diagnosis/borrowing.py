@@ -8,7 +8,6 @@ one of 3Gi only because another borrower had the memory. The advice has no comma
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Iterable
 from datetime import datetime, timedelta
 from typing import NamedTuple
@@ -146,17 +145,40 @@ def _read_bounds(container: Container, part: DeviceUsage, use: NodeUsage, needed
 def _with_neighbors(use: NodeUsage, part: DeviceUsage, exceeded: list[_Obstacle]) -> tuple[list[_Obstacle], bool]:
     """Returns the obstacles of a need that may have fit, and whether they are certain. A neighbor's current loan decides.
 
-    A borrower that has exited has no loan, but may have had one. A claim's status does not show the neighbors.
+    Only a neighbor whose peak is above its share is blamed, even if it has exited. A claim's status shows no other namespace.
     """
-    gpu, loans = f"GPU {gpu_number(part.device)}", Counter[str]()
-    for usage in (*use.containers, *use.exited):
-        for other in usage.parts:
-            if other is not part and other.device == part.device and other.memory_max_bytes:
-                loans[f"{usage.namespace}/{usage.pod}"] += borrowed_bytes(other)
-    if not loans and part.age_s is None:
-        facts = [f"no other borrower is on {gpu}", "a node does not lend what other processes use, or a share has just released"]
-        return exceeded or [_Obstacle("its node had no memory to lend then", facts, "retry in a few minutes")], True
-    current = [f"{name} {format_quantity(amount)}" for name, amount in (+loans).items()]
+    gpu = f"GPU {gpu_number(part.device)}"
+    others = [
+        (f"{usage.namespace}/{usage.pod}", other)
+        for usage in (*use.containers, *use.exited)
+        for other in usage.parts
+        if other is not part and other.device == part.device and _has_borrowed(other)
+    ]
+    if not others:
+        is_hidden = part.age_s is not None
+        unlent = _explain_unlent(part, "you cannot see whether a pod of another namespace had borrowed it" if is_hidden else "")
+        return ([unlent, *exceeded], not exceeded) if is_hidden else (exceeded or [unlent], True)
+    current = [f"{name} {format_quantity(borrowed_bytes(other))}" for name, other in others if borrowed_bytes(other)]
+    names = list(dict.fromkeys(name for name, _ in others))
+    fact = f"loans on {gpu} now: {listed(current)}" if current else f"earlier loans on {gpu}: {listed(names)}"
     remedy = "retry when the other borrower is idle, and make each program free its memory after its work"
-    neighbor = _Obstacle("another borrower had the memory", [f"loans on {gpu} now: {listed(current)}"] if current else [], remedy)
+    neighbor = _Obstacle("another borrower had the memory", [fact], remedy)
     return ([neighbor], True) if current or not exceeded else ([neighbor, *exceeded], False)
+
+
+def _explain_unlent(part: DeviceUsage, hidden: str) -> _Obstacle:
+    """Returns the obstacle of a borrower beside which no other is known to have borrowed."""
+    facts = [
+        hidden or f"no other container has borrowed on GPU {gpu_number(part.device)}",
+        "a node does not lend what other processes use, or a share has just released",
+    ]
+    if _has_borrowed(part) or _has_loan(part):
+        return _Obstacle("its node had no memory to lend then", facts, "retry in a few minutes")
+    facts.append("it has never had a loan, so borrowing may be off on its node")
+    remedy = "retry in a few minutes, and ask the cluster's operator whether borrowing is enabled"
+    return _Obstacle("its node had no memory to lend then", facts, remedy)
+
+
+def _has_borrowed(part: DeviceUsage) -> bool:
+    most_bytes = max(part.memory_peak_bytes or 0, part.memory_used_bytes or 0)
+    return bool(part.memory_max_bytes) and most_bytes > (part.memory_limit_bytes or 0)

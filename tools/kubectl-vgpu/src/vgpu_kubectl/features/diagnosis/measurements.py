@@ -12,7 +12,7 @@ from datetime import timedelta
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.diagnosis import borrowing
-from vgpu_kubectl.features.diagnosis.growth import explain_growth
+from vgpu_kubectl.features.diagnosis.growth import explain_growth, explain_outgrown_manifest
 from vgpu_kubectl.features.diagnosis.out_of_memory import containers_with_claims
 from vgpu_kubectl.features.diagnosis.overruns import Container
 from vgpu_kubectl.features.sizing import sizes
@@ -62,6 +62,8 @@ class Measurement:
             yield from borrowing.explain_denial(container, None, happened) or explain_growth(
                 container.api, container.pod, container.name, container.share, size, lead=lead
             )
+        elif container.share:
+            yield from explain_outgrown_manifest(container.api, container.pod, container.name)
 
 
 def read_measurements(api: Api, pod: Document) -> list[Measurement]:

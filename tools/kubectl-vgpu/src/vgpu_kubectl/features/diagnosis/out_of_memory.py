@@ -15,7 +15,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.diagnosis import borrowing
 from vgpu_kubectl.features.diagnosis.foreign_state import explain_foreign_memory, explain_foreign_state
-from vgpu_kubectl.features.diagnosis.growth import explain_growth
+from vgpu_kubectl.features.diagnosis.growth import explain_growth, explain_outgrown_manifest
 from vgpu_kubectl.features.diagnosis.overruns import (
     Container,
     exceeds_share,
@@ -146,6 +146,7 @@ def _explain_size(container: Container, error: OutOfMemory, share: ContainerShar
             "oversubscribed, another pod briefly exceeded its limit, or the program limits itself: "
             "docs/use/right-size.md#cuda-out-of-memory"
         )
+        yield from explain_outgrown_manifest(container.api, container.pod, container.name)
         return
     if error.is_vague and _is_oversubscribed(container, share):
         yield (

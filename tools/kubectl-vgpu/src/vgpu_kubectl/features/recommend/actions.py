@@ -12,8 +12,8 @@ from vgpu_kube.pods.short_form import DEFAULT_CORES_PERCENT
 from vgpu_kubectl.features.advice import risks
 from vgpu_kubectl.features.recommend.allocations import ObservedAllocation
 from vgpu_kubectl.features.recommend.plan import Action, Effect, Suggestion, Workload, as_action, plan_sizes
-from vgpu_kubectl.features.resize.advice import Adviser
-from vgpu_kubectl.features.resize.policy import edits
+from vgpu_kubectl.features.resize.advice import Adviser, Growth, Need, grow_replicas
+from vgpu_kubectl.features.resize.keeping import plan_keeping, totals_to_keep
 from vgpu_kubectl.features.resize.suggestion import resize_command, workload_command
 from vgpu_kubectl.features.sizing import changes
 from vgpu_kubectl.features.sizing.changes import Controller, LastingChange
@@ -38,12 +38,14 @@ def plan_actions(workload: Workload, facts: Facts) -> Iterator[Sized]:
     for suggestion in plan_sizes(workload):
         by_container.setdefault(suggestion.held.target.container, []).append(suggestion)
     growing = [group for group in by_container.values() if any(map(_grows, group))]
-    grown = [sized for group in growing for sized in _plan_growth(group, workload, facts)]
-    is_resized = any(action.effect is Effect.RESIZE for _, _, actions in grown for action in actions)
-    yield from grown
+    grown = [_plan_growth(group, workload, facts) for group in growing]
+    reasons = [_GROW_FIRST] if any(_has_effect(planned, Effect.RESIZE) for planned in grown) else []
+    for planned in grown:  # A resize names the edit itself.
+        yield from planned if _has_effect(planned, Effect.RESIZE) else _with_keeping(planned, workload, facts, reasons)
     for group in by_container.values():
         if not any(map(_grows, group)):
-            yield from _plan_shrinking(group, workload, facts, [_GROW_FIRST] if is_resized else [])
+            planned = list(_plan_shrinking(group, workload, facts, reasons))
+            yield from planned if _has_effect(planned, Effect.RESTART) else _with_keeping(planned, workload, facts, reasons)
 
 
 def plan_manifest(held: ObservedAllocation, controller: Controller | None, size: Size) -> LastingChange:
@@ -59,27 +61,56 @@ def _grows(suggestion: Suggestion) -> bool:
     return not suggestion.size.fits_in(suggestion.held.share.limit)
 
 
+def _has_effect(planned: Sequence[Sized], effect: Effect) -> bool:
+    return any(action.effect is effect for _, _, actions in planned for action in actions)
+
+
 def _plan_growth(group: Sequence[Suggestion], workload: Workload, facts: Facts) -> list[Sized]:
     """Plans the resizes of one container. If all replicas get the same one, it is one command."""
     replicas, container = workload.replicas, group[0].held.target.container
-    planned = [_grow(held, size.or_more(held.share.limit), replicas, facts) for held, size, _ in group]
+    short = [(held, size.or_more(held.share.limit)) for held, size, _ in filter(_grows, group)]
+    needs = [Need(held.target, held.share, wanted, held.need.least_bytes, held.node_use) for held, wanted in short]
+    growths = zip(short, grow_replicas(facts, replicas, needs), strict=True)
+    planned: list[Sized] = [(held, growth.size, [_growth_action(held, wanted, growth)]) for (held, wanted), growth in growths]
+    planned += [(suggestion.held, suggestion.held.share.limit, []) for suggestion in group if not _grows(suggestion)]
     targets = [target for target in replicas.targets if target.container == container]
     totals = {changed_totals(held.share.limit, size) for held, size, _ in planned}
     are_resized = all(actions and actions[0].effect is Effect.RESIZE for _, _, actions in planned)
     if are_resized and len(totals) == 1 and len(planned) == len(targets) > 1 and (command := workload_command(targets, *totals)):
-        return [(held, size, [replace(actions[0], command=command)]) for held, size, actions in planned]
+        action = replace(planned[0][2][0], command=command)
+        return [(held, size, [action]) for held, size, _ in planned]
     return planned
 
 
-def _grow(held: ObservedAllocation, wanted: Size, replicas: edits.Replicas, facts: Facts) -> Sized:
-    if wanted == (limit := held.share.limit):
-        return held, limit, []
-    growth = Adviser(facts, replicas, held.target, held.node_use).grow(held.share, wanted, held.need.least_bytes)
+def _growth_action(held: ObservedAllocation, wanted: Size, growth: Growth) -> Action:
+    needed = changed_totals(held.share.limit, wanted).describe()
     if growth.command:
-        return held, growth.size, [_resize_action(limit, growth.size, growth.command)]
-    change = growth.edit or LastingChange(controller="", edit=f"make room for {changed_totals(limit, wanted).describe()}")
-    change = replace(change, edit="; ".join([change.edit, *growth.clauses]))
-    return held, growth.size, [as_action(Effect.RESTART if growth.edit else Effect.PREPARE, change)]
+        details = () if growth.size == wanted else (f"it needs {needed}", *growth.clauses)
+        return replace(_resize_action(held.share.limit, growth.size, growth.command), details=details)
+    change = growth.edit or LastingChange(controller="", edit=f"make room for {needed}")
+    action = as_action(Effect.RESTART if growth.edit else Effect.PREPARE, change)
+    return replace(action, details=(*growth.clauses, *growth.remedies))
+
+
+def _with_keeping(planned: Sequence[Sized], workload: Workload, facts: Facts, reasons: Sequence[str]) -> Sequence[Sized]:
+    """Adds the way to a manifest that is large enough to those of one container's replicas that have outgrown theirs."""
+    if not (outgrown := [held for held, _, _ in planned if workload.has_outgrown_manifest(held)]):
+        return planned
+    target = outgrown[0].target
+    replicas = (held for held in workload.allocations if held.target.container == target.container and held.share.own != ZERO)
+    memory_bytes = max(min(held.need.size.memory_bytes, held.share.limit.memory_bytes) for held in replicas)
+    totals = totals_to_keep(workload.replicas, target.container, memory_bytes)
+    keeping = plan_keeping(facts, workload.replicas, target, totals)
+    if keeping.edit:
+        is_unread = _shrinks_unread(workload, target.container, memory_bytes)
+        steps = [as_action(Effect.RESTART, changes.in_words(keeping.edit, [*reasons, *[_UNREAD] * is_unread]))]
+    elif keeping.resizes:
+        change = f"resize the other replicas to {totals.describe()}"
+        steps = [Action(effect=Effect.RESIZE, change=change, command=command) for command in keeping.resizes]
+    else:
+        change = f"the manifest of {workload.controller} needs {totals.describe()}"
+        steps = [Action(effect=Effect.PREPARE, change=change, command="", details=tuple(keeping.obstacles))]
+    return [(held, size, [*actions, *(steps if workload.has_outgrown_manifest(held) else ())]) for held, size, actions in planned]
 
 
 def _plan_shrinking(group: Sequence[Suggestion], workload: Workload, facts: Facts, reasons: Sequence[str]) -> Iterator[Sized]:
@@ -100,10 +131,15 @@ def _plan_edit(suggestion: Suggestion, workload: Workload, facts: Facts, reasons
     held, _, size = suggestion
     totals = changed_totals(held.share.limit_with([]), size)
     change = Adviser(facts, workload.replicas, held.target).check(plan_manifest(held, workload.controller, size), totals)
-    replicas = (replica for replica in workload.allocations if replica.target.container == held.target.container)
-    is_unread = any(replica.has_run_out is None and size.memory_bytes < replica.share.limit.memory_bytes for replica in replicas)
-    change = edits.in_words(change, [*reasons, *[_UNREAD] * is_unread])
+    is_unread = _shrinks_unread(workload, held.target.container, size.memory_bytes)
+    change = changes.in_words(change, [*reasons, *[_UNREAD] * is_unread])
     return change if held.target.shares else _with_effects_of_a_share(change, held, size, facts)
+
+
+def _shrinks_unread(workload: Workload, container: str, memory_bytes: int) -> bool:
+    """Returns whether this size takes memory from a replica whose log was not read."""
+    replicas = (held for held in workload.allocations if held.target.container == container)
+    return any(held.has_run_out is None and memory_bytes < held.share.limit.memory_bytes for held in replicas)
 
 
 def _with_effects_of_a_share(change: LastingChange, held: ObservedAllocation, size: Size, facts: Facts) -> LastingChange:

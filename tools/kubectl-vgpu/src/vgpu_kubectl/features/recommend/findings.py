@@ -26,6 +26,7 @@ class Finding(StrEnum):
     MEMORY_TOO_TIGHT = "memory too tight"
     COMPUTE_TOO_LARGE = "compute too large"
     COMPUTE_TOO_TIGHT = "compute too tight"
+    MANIFEST_TOO_SMALL = "manifest too small"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 
+from vgpu_kube import fields
 from vgpu_kubectl.features.recommend.allocations import Kind, ObservedAllocation
 from vgpu_kubectl.features.recommend.findings import Finding, has_borrowed
 from vgpu_kubectl.features.recommend.plan import Recommendation
@@ -16,6 +18,12 @@ MAX_LOGS = 20
 """The number of containers whose logs one run reads. Each read is a request to a kubelet."""
 _CURRENT_S = 60
 _FULL_PERCENT = 75  # JAX takes this much of a GPU at startup, and vLLM and TensorFlow more.
+_FILLING = {
+    "vLLM": re.compile(r"vllm", re.IGNORECASE),
+    "JAX": re.compile(r"\bjax\b|XLA_PYTHON_CLIENT", re.IGNORECASE),
+    "TensorFlow": re.compile(r"(?i:tensorflow)|\bTF_(CPP|CONFIG|FORCE|GPU|ENABLE|XLA)"),
+}
+_GROWS_ON_DEMAND = {("TF_FORCE_GPU_ALLOW_GROWTH", "true"), ("XLA_PYTHON_CLIENT_PREALLOCATE", "false")}
 
 
 def explain_inconclusive(held: Sequence[ObservedAllocation], min_observed_s: float) -> Iterator[str]:
@@ -57,14 +65,15 @@ def caveats(found: Sequence[Recommendation], held: Sequence[ObservedAllocation])
             f"Peaks exclude denied allocations, and at most {MAX_LOGS} logs are read. Run `kubectl vgpu why POD` before you "
             f"shrink one whose log was not: {listed(unread)}."
         )
-    if any(Finding.MEMORY_TOO_TIGHT in advice.findings and not advice.is_out_of_memory for advice in found):
+    tight = {(advice.namespace, advice.pod, advice.container) for advice in found if _is_only_tight(advice)}
+    if any(observed.container_key in tight and _filling_framework(observed) == "TensorFlow" for observed in held):
         yield "TensorFlow fills any share by default, so it always looks tight: docs/use/right-size.md."
     if any(advice.kind is Kind.GPU for advice in shrinking):
         yield "Unlike a whole GPU, a share has approximate compute limits and weaker isolation: docs/use/limits.md."
     if any(map(_may_be_missed, found)):
         yield "Beside a busy neighbor, rare and short requests can look idle. Check before you stop: docs/use/right-size.md."
-    if any(map(_is_full_gpu, held)):
-        yield "vLLM, JAX and TensorFlow fill a whole GPU at startup, so it never looks too large: docs/use/right-size.md."
+    for framework in sorted(set(map(_filling_framework, filter(_is_full_gpu, held))) - {""}):
+        yield f"{framework} fills a whole GPU at startup, so it never looks too large: docs/use/right-size.md."
 
 
 def shown_count(held: Sequence[ObservedAllocation]) -> str:
@@ -75,6 +84,20 @@ def shown_count(held: Sequence[ObservedAllocation]) -> str:
 def shown_age(age_s: int | None) -> str:
     """Formats the age of a claim's status. A steady claim's status is rarely rewritten, so its times lag behind."""
     return f", as of {format_duration(age_s)} ago" if age_s is not None and age_s >= _CURRENT_S else ""
+
+
+def _is_only_tight(advice: Recommendation) -> bool:
+    return Finding.MEMORY_TOO_TIGHT in advice.findings and not advice.is_out_of_memory
+
+
+def _filling_framework(observed: ObservedAllocation) -> str:
+    """Returns the framework that fills its memory at startup, if the container's image, command or environment names one."""
+    spec = next((spec for spec in fields.containers(observed.target.pod) if spec["name"] == observed.target.container), {})
+    variables = {(variable["name"], variable.get("value", "").lower()) for variable in spec.get("env") or ()}
+    if variables & _GROWS_ON_DEMAND:
+        return ""
+    words = [spec.get("image", ""), *(spec.get("command") or ()), *(spec.get("args") or ()), *(name for name, _ in variables)]
+    return next((name for name, pattern in _FILLING.items() if any(map(pattern.search, words))), "")
 
 
 def _may_be_missed(advice: Recommendation) -> bool:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from vgpu_kubectl.features.recommend.allocations import Kind, ObservedAllocation
 from vgpu_kubectl.features.recommend.findings import Finding, findings_of
-from vgpu_kubectl.features.resize.policy.edits import Replicas
+from vgpu_kubectl.features.resize.policy.edits import Replicas, has_outgrown
 from vgpu_kubectl.features.sizing import changes
 from vgpu_kubectl.features.sizing.changes import Controller, LastingChange
 from vgpu_kubectl.features.sizing.sizes import MINIMUM, ZERO, Size, is_idle
@@ -44,6 +44,13 @@ class Workload:
         targets = {held.container_key: held.target for held in self.allocations}
         return Replicas(controller=self.controller, targets=list(targets.values()))
 
+    def has_outgrown_manifest(self, held: ObservedAllocation) -> bool:
+        """Returns whether the share depends on a resize that the pod's successor would lack."""
+        if not (self.controller and held.use and held.share.extensions):
+            return False
+        written_bytes = changes.written_memory_bytes(held.target.pod, self.controller, held.target.container)
+        return has_outgrown(held.share, held.use.memory_peak_bytes, written_bytes)
+
     def is_unused(self, unused_s: float) -> bool:
         """Returns whether all its containers have been idle for this long."""
         return all(held.need.is_idle and held.use and is_idle(held.use, after_s=unused_s) for held in self.allocations)
@@ -51,12 +58,16 @@ class Workload:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Action:
-    """A suggested change. `change` is a clause. `command` applies it, or is "" if a manifest must be edited. `risk` may be ""."""
+    """A suggested change. `change` is a clause. `command` applies it, or is "" if a manifest must be edited.
+
+    `risk` may be "". `details` are further clauses: why the share gets less than it needs, and how it can get more.
+    """
 
     effect: Effect
     change: str
     command: str
     risk: str = ""
+    details: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,13 +113,16 @@ def plan_sizes(workload: Workload) -> Iterator[Suggestion]:
     in_manifest = (held for held in workload.allocations if held.target.shares and held.share.own != ZERO)
     largest = _largest_by_container((held, _without_minimums(held)) for held in in_manifest)
     instead_of_gpu = _shares_instead_of_gpus(workload.allocations)
+    outgrown = {held.target.container for held in workload.allocations if _has_outgrown_claim(held)}
     for held in workload.allocations:
-        if held.use is None or not (held.need.is_conclusive or held.need.is_idle):
+        if held.use is None or not (held.need.is_conclusive or held.need.is_idle or workload.has_outgrown_manifest(held)):
             continue
         size = for_all = held.share.limit
         if held.need.is_conclusive and held.target.shares:
             for_all = largest[held.target.container] if held.share.own != ZERO else held.need.size
             size = _suggested(held, for_all)
+            if held.target.container in outgrown:  # Each replica must hold the size until the manifest has it.
+                size = size.or_more(Size(min(for_all.memory_bytes, held.share.limit.memory_bytes), 0))
         elif held.need.is_conclusive:
             size = for_all = instead_of_gpu.get(held.target.container, size)
         yield Suggestion(held, size, for_all)
@@ -132,6 +146,10 @@ def as_action(effect: Effect, change: LastingChange) -> Action:
 def is_only_stop(findings: tuple[Finding, ...], actions: Sequence[Action]) -> bool:
     """Returns whether the only advice is to stop an idle share. An idle replica beside a busy one has no action."""
     return findings == (Finding.IDLE,) and bool(actions)
+
+
+def _has_outgrown_claim(held: ObservedAllocation) -> bool:
+    return has_outgrown(held.share, held.use and held.use.memory_peak_bytes)
 
 
 def _largest_by_container(needs: Iterable[tuple[ObservedAllocation, Size]]) -> dict[str, Size]:
@@ -172,6 +190,8 @@ def _recommendation(
 ) -> Recommendation:
     limit = held.share.limit
     findings = findings_of(limit, suggested, is_idle=held.need.is_idle)
+    if Finding.MEMORY_TOO_TIGHT not in findings and workload.has_outgrown_manifest(held):
+        findings += (Finding.MANIFEST_TOO_SMALL,)
     kept = ZERO if is_only_stop(findings, actions) else suggested
     return Recommendation(
         namespace=held.target.pod["metadata"]["namespace"],

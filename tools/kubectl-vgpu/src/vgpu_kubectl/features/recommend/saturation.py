@@ -16,7 +16,7 @@ from vgpu_kubectl.features.advice.risks import DELETION
 from vgpu_kubectl.features.recommend.allocations import Kind, ObservedAllocation
 from vgpu_kubectl.features.recommend.plan import Action, Effect, Workload, as_action
 from vgpu_kubectl.features.resize.policy import edits
-from vgpu_kubectl.features.sizing.changes import Controller, LastingChange, plan_edit
+from vgpu_kubectl.features.sizing.changes import Controller, LastingChange, in_words, plan_edit
 from vgpu_kubectl.features.sizing.sizes import UNCHANGED
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_state.usage import PhysicalGpuUsage
@@ -126,7 +126,7 @@ def _plan_actions(shares: Sequence[_BusyShare], finish: ChangeCompleter) -> Iter
     for workload, held in plain.values():
         change = finish(held.target.pod, _plan_spreading(held.target.pod, workload.controller))
         losses = edits.explain_objections(workload.replicas, held.target, UNCHANGED)
-        yield as_action(Effect.RESTART, edits.in_words(change, list(losses)))
+        yield as_action(Effect.RESTART, in_words(change, list(losses)))
     if not plain:
         last = max((share.held for share in shares), key=lambda held: spreading.level_of(held.share.request) or 0)
         edit = f"these pods are set to spread already, so recreate pod {last.target.name}; if it stays, see {_PAGE}"

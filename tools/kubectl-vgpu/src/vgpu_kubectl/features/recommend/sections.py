@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
 from rich.console import RenderableType
 from rich.text import Text
@@ -22,8 +23,16 @@ _HEADINGS = {
     (Effect.STOP, False): "Stop by hand what is no longer needed.",
 }
 
-_Entries = dict[str, list[str]]
-"""The names of the rows, by command or change."""
+
+class _Entry(NamedTuple):
+    """What is printed for an action: clauses, a command, or both."""
+
+    clauses: tuple[str, ...]
+    command: str
+
+
+_Entries = dict[_Entry, list[str]]
+"""The names of the rows of each entry."""
 
 
 def format_actions(named: Iterable[tuple[str, Action]]) -> Iterator[RenderableType]:
@@ -32,33 +41,31 @@ def format_actions(named: Iterable[tuple[str, Action]]) -> Iterator[RenderableTy
     for name, action in named:
         risk, entry = _split(action)
         sections[action.effect, bool(action.command)].setdefault(risk, {}).setdefault(entry, []).append(name)
-    for (effect, has_command), by_risk in sections.items():
-        yield from ("", _HEADINGS[effect, has_command]) if by_risk else ()
+    for key, by_risk in sections.items():
+        yield from ("", _HEADINGS[key]) if by_risk else ()
         for risk, entries in sorted(by_risk.items()):
             yield from [f"  Risk: {risk}."] if risk else ()
-            yield from _commands(entries) if has_command else _in_words(entries)
+            yield from _format_entries(entries)
 
 
-def _split(action: Action) -> tuple[str, str]:
-    """Returns the risk that the action may share with others, and the rest of its text. The last clause is the general one."""
+def _split(action: Action) -> tuple[str, _Entry]:
+    """Returns the risk that the action may share with others, and the rest. The last clause of a risk is the general one."""
     if action.command:
-        return action.risk, action.command
-    particular, _, general = action.risk.rpartition("; ")
-    return general, "; ".join(filter(None, (action.change, particular)))
+        return action.risk, _Entry(action.details, action.command)
+    *particular, general = action.risk.split("; ")
+    return general, _Entry((*action.change.split("; "), *action.details, *particular), "")
 
 
-def _commands(entries: _Entries) -> Iterator[RenderableType]:
-    """Yields each command on one line, because a line break would make a copied one fail."""
-    return (Text(f"    {command}", no_wrap=True, overflow="ignore") for command in entries)
+def _format_entries(entries: _Entries) -> Iterator[RenderableType]:
+    """Yields one clause on each line. It omits the reason for a further clause if an earlier one had it.
 
-
-def _in_words(entries: _Entries) -> Iterator[RenderableType]:
-    """Yields each change with one clause on each line. It omits the reason for a further clause if an earlier one had it."""
+    Bare commands come first, so that none seems to belong to another's clauses. A line break would make a copied one fail.
+    """
     given = set()
-    for text, names in entries.items():
-        first, *others = text.split("; ")
-        yield f"  {listed(names)}: {first}."
-        for clause in others:
+    for (clauses, command), names in sorted(entries.items(), key=lambda pair: bool(pair[0].clauses)):
+        yield from [f"  {listed(names)}: {clauses[0]}."] if clauses else ()
+        for clause in clauses[1:]:
             fact, _, reason = clause.partition(", because ")
             yield f"    {as_sentence(fact if reason in given else clause)}"
             given.add(reason)
+        yield from [Text(f"    {command}", no_wrap=True, overflow="ignore")] if command else ()

@@ -138,7 +138,8 @@ def _request_size(options: argparse.Namespace, api: Api, target: Target) -> _Req
     # A merge releases an extension, which waits for as long as a borrower uses more than its share.
     is_above_share = (use.used_bytes or 0) > wanted.applied_to(share.limit).memory_bytes
     choice = replace(choice, use=use, merges=choice.merges and not is_above_share)
-    return _Request(target, uses, lambda met: plan_choice(target, free, replace(choice, obstacles=met)))
+    loans = () if choice.is_forced else lookup.find_loans(api, target, share.gpu)
+    return _Request(target, uses, lambda met: plan_choice(target, free, replace(choice, obstacles=(*loans, *met))))
 
 
 def _request_deletion(options: argparse.Namespace, api: Api, target: Target, plan: Plan) -> _Request:

@@ -10,17 +10,18 @@ from functools import reduce
 from vgpu_kube import fields
 from vgpu_kubectl.features.resize import lookup
 from vgpu_kubectl.features.resize.advice import Adviser
+from vgpu_kubectl.features.resize.keeping import plan_keeping
 from vgpu_kubectl.features.resize.policy import edits
 from vgpu_kubectl.features.resize.policy.edits import Replicas
 from vgpu_kubectl.features.resize.policy.obstacles import least
 from vgpu_kubectl.features.resize.policy.plan import Plan
 from vgpu_kubectl.features.resize.policy.target import Target
-from vgpu_kubectl.features.resize.suggestion import resize_command, workload_command
+from vgpu_kubectl.features.sizing.changes import LastingChange, plan_edit
 from vgpu_kubectl.features.sizing.facts import Facts
 from vgpu_kubectl.features.sizing.lasting import find_controller
 from vgpu_kubectl.features.sizing.peaks import floor_of, is_measured
 from vgpu_kubectl.features.sizing.sizes import UNCHANGED, ZERO, RequestedTotals, Size, changed_totals
-from vgpu_kubectl.output.commands import with_flags
+from vgpu_kubectl.output.commands import add_flags, with_flags
 from vgpu_kubectl.output.lists import listed
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed
@@ -59,25 +60,24 @@ def explain_change(api: Api, target: Target, wanted: RequestedTotals) -> str:
     totals = RequestedTotals(*map(_raised, astuple(wanted), astuple(held), astuple(floor)))
     if totals == UNCHANGED:
         return f"the peak usage of {subject}, with its margin, allows no smaller size"
+    if (totals.memory_bytes or 0) > held.memory_bytes and plan_edit(target.pod, replicas.controller, "").risk:
+        memory = RequestedTotals(totals.memory_bytes, None)
+        return f"a pod would stop for memory that none holds yet, so first resize with only `{memory}`, and then repeat this"
     lead = "to get this size" if totals == wanted else f"the peak usage of {subject} needs `{totals}`; to get that size"
-    return f"{lead} with a new pod, {_explain_edit(facts, target, replicas, totals)}"
+    return f"{lead} with a new pod, {_format_edit(Adviser(facts, replicas, target).edit(totals))}"
 
 
 def _explain_keeping(api: Api, target: Target, replicas: Replicas, totals: RequestedTotals) -> str:
     """Names the edit if all replicas hold the totals, and else what stands in its way."""
-    if replicas.waiting:
-        return f"keep its manifest as it is until all replicas run and hold this size; not running: {listed(replicas.waiting)}"
-    shares = replicas.shares_of(target.container)
-    others = [(replica, held) for replica, held in shares if totals.applied_to(held.limit) != held.limit]
-    if larger := [replica.name for replica, held in others if not held.limit.fits_in(totals.applied_to(held.limit))]:
+    shares = () if replicas.waiting else replicas.shares_of(target.container)
+    if larger := [replica.name for replica, held in shares if not held.limit.fits_in(totals.applied_to(held.limit))]:
         return f"this size in its manifest would take from the replicas that hold more: {listed(larger)}"
-    if not others:
-        return f"to keep this size, {_explain_edit(Facts(api, api.namespace), target, replicas, totals)}"
-    commands = [resize_command(replica, held, totals.applied_to(held.limit)) for replica, held in others]
-    if not all(commands):
-        return "keep its manifest as it is, because other replicas cannot be resized to this size"
-    for_all = workload_command([replica for replica, _ in shares], totals)
-    lines = (with_flags(command, api.kubectl_flags) for command in ([for_all] if for_all else commands))
+    keeping = plan_keeping(Facts(api, api.namespace), replicas, target, totals)
+    if keeping.edit:
+        return f"to keep this size, {_format_edit(keeping.edit)}"
+    if keeping.obstacles:
+        return add_flags("\n  ".join(keeping.obstacles), api.kubectl_flags)
+    lines = (with_flags(command, api.kubectl_flags) for command in keeping.resizes)
     return "\n    ".join(["to keep this size, first resize the other replicas:", *lines])
 
 
@@ -88,9 +88,8 @@ def _raised(amount: int | None, held: int, floor: int) -> int | None:
     return max(amount, floor) if floor < held else None
 
 
-def _explain_edit(facts: Facts, target: Target, replicas: Replicas, totals: RequestedTotals) -> str:
+def _format_edit(change: LastingChange) -> str:
     """Formats the edit. Its command or its risk has a line of its own."""
-    change = Adviser(facts, replicas, target).edit(totals)
     if change.command:
         return f"{change.edit}:\n    {change.command}"
     return f"{change.edit}\n  risk: {change.risk}" if change.risk else change.edit

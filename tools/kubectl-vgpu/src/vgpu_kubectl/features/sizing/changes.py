@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 import shlex
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
@@ -53,7 +53,8 @@ class LastingChange:
 
     `controller` is "" for a bare pod. `edit` is a clause that names the change. `command` makes it, or is "" if none is safe.
 
-    Show `risk` before `command`, as `clause` does. Only deprecated functions set `first`, a change that must precede this one.
+    Show `risk` before `command`, as `clause` does. It is "" unless a pod stops first, or until `Facts` adds to it. `shares_bytes`
+    are the known shares of a new pod. Only deprecated functions set `first`, a change that must precede this one.
     """
 
     controller: str
@@ -61,6 +62,7 @@ class LastingChange:
     command: str = ""
     first: LastingChange | None = None
     risk: str = ""
+    shares_bytes: tuple[int, ...] = field(default=(), compare=False)
 
     @property
     def clause(self) -> str:
@@ -88,7 +90,8 @@ def plan_change(
         capacities = _pairs({name.partition("/")[2]: amount for name, amount in wanted.items()})
         edit = f"use a copy of {' or '.join(_claim_sources(pod, container)) or 'its claim'} with {capacities}"
     command = _command(pod, controller, written, wanted) if MEMORY in _resources(written, "limits") else ""
-    return plan_edit(pod, controller, _placed(edit, pod, controller), command)
+    change = plan_edit(pod, controller, _placed(edit, pod, controller), command)
+    return replace(change, shares_bytes=_new_shares(pod, {container: memory_bytes})) if memory_bytes else change
 
 
 def plan_share(
@@ -110,7 +113,8 @@ def plan_share(
         edit, is_settable = f"replace the use of {claim} by {_pairs(wanted)} in the limits of container {container}", False
     edit += _new_compute_limit(cores_percent)
     command = _command(pod, controller, written, wanted) if is_settable else ""
-    return plan_edit(pod, controller, _placed(edit, pod, controller), command)
+    change = plan_edit(pod, controller, _placed(edit, pod, controller), command)
+    return replace(change, shares_bytes=_new_shares(pod, {container: memory_bytes}))
 
 
 def plan_whole_gpus(pod: Document, controller: Controller | None, container: str) -> LastingChange:
@@ -123,7 +127,7 @@ def plan_whole_gpus(pod: Document, controller: Controller | None, container: str
     edit = f"remove {' and '.join(f'`{name}`' for name in removed)} from the limits of container {container}"
     edit += f", and add {_pairs(added)}" if added else ""
     command = _command(pod, controller, written, dict.fromkeys(removed, "0") | added) if written else ""
-    return plan_edit(pod, controller, _placed(edit, pod, controller), command)
+    return replace(plan_edit(pod, controller, _placed(edit, pod, controller), command), shares_bytes=())
 
 
 def plan_stop(pod: Document, controller: Controller | None) -> LastingChange:
@@ -151,12 +155,31 @@ def plan_edit(pod: Document, controller: Controller | None, edit: str, command: 
         edit += f", and then delete pod {pod['metadata']['name']}, which is not replaced otherwise"
         command = command and f"{command} && {_deletion(pod)}"
     edit, command = risks.respect_manager(controller.document if controller else pod, edit, command)
-    return LastingChange(controller=str(controller or ""), edit=edit, command=command, risk=risk)
+    return LastingChange(
+        controller=str(controller or ""), edit=edit, command=command, risk=risk, shares_bytes=_new_shares(pod, {})
+    )
+
+
+def in_words(change: LastingChange, reasons: Sequence[str]) -> LastingChange:
+    """Returns the change without its command if there are reasons against it. They become a part of its risk."""
+    return replace(change, command="", risk="; ".join(filter(None, (*reasons, change.risk)))) if reasons else change
+
+
+def written_memory_bytes(pod: Document, controller: Controller | None, container: str) -> int | None:
+    """Returns the container's share in the manifest as it is now. None unless that is known, and has the short form."""
+    return quantity(str(_resources(_container(_written_spec(pod, controller), container), "limits").get(MEMORY, 0))) or None
 
 
 def is_running(pod: Document) -> bool:
     """Returns whether the pod holds its place on a node. That includes one that is starting, or in a crash loop."""
     return bool(pod["spec"].get("nodeName")) and not fields.has_terminated(pod)
+
+
+def _new_shares(pod: Document, edited_bytes: dict[str, int]) -> tuple[int, ...]:
+    """Returns the memory of the pod's short forms, with that of the edited containers. A rejected pod was never converted."""
+    limits = written_limits(pod) or {spec["name"]: _resources(spec, "limits") for spec in pod["spec"].get("containers") or ()}
+    sizes = {name: quantity(str(amounts.get(MEMORY, 0))) for name, amounts in limits.items()} | edited_bytes
+    return tuple(filter(None, sizes.values()))
 
 
 def _restart_risk(pod: Document, controller: Controller | None) -> str:

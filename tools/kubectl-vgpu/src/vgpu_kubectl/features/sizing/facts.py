@@ -14,10 +14,12 @@ from vgpu_kube.documents import Document
 from vgpu_kube.pods import short_form
 from vgpu_kubectl.features.advice.budgets import ChargeCalculator, charged_claims, parse_budgets
 from vgpu_kubectl.features.advice.risks import Competitors, name_competitors
-from vgpu_kubectl.features.sizing.changes import Controller, LastingChange
+from vgpu_kubectl.features.sizing.changes import Controller, LastingChange, in_words, is_running
+from vgpu_kubectl.features.sizing.lasting import find_controller
+from vgpu_kubectl.features.sizing.loans import NewPods, borrower_nodes_in, explain_taken_loans
 from vgpu_kubectl.features.sizing.peaks import Peak, measured_peak, usage_of, with_init_containers
-from vgpu_kubectl.features.sizing.replicas import count_replicas
-from vgpu_kubectl.features.sizing.room import Allowance, GpuRoom, is_oversubscribed, read_room, with_usage
+from vgpu_kubectl.features.sizing.replicas import count_replicas, replicas_of
+from vgpu_kubectl.features.sizing.room import Allowance, GpuRoom, is_oversubscribed, read_loans, read_room, with_usage
 from vgpu_kubectl.model.amounts import format_quantity, quantity
 from vgpu_kubectl.model.cluster import Gpu, build_cluster
 from vgpu_kubectl.model.documents import GpuLocation, PublishedGpu, gpu_number, read_claims, read_slices
@@ -59,11 +61,17 @@ class Facts:
         return self._list(resource).get(namespace, ())
 
     def room(self, node: str, number: int, use: NodeUsage | None = None) -> GpuRoom | None:
-        """Returns the room of a GPU, or None if its size is unknown. `use` is the usage of its node."""
+        """Returns the room of a GPU, or None if its size is unknown. `use` is the usage of its node, if it was read."""
+        use = use or self._lending_nodes.get(node)
         gpu, published = self._gpus.get((node, number)), self._published.get((node, number))
         reading = None if published else self._readings.get((node, number))
         room = read_room(gpu, published or reading, is_exact=self.sees_all) if gpu else None
         return with_usage(room, use) if room and use else room
+
+    def lending_room(self, node: str, number: int) -> GpuRoom | None:
+        """Returns the room of a GPU if the user sees a loan on it."""
+        use = self._lending_nodes.get(node)
+        return self.room(node, number) if use and read_loans(use, number) else None
 
     def is_oversubscribed(self, pod: Document, gpu: int) -> bool:
         place = pod["spec"]["nodeName"], gpu
@@ -84,10 +92,21 @@ class Facts:
         return peaks
 
     def complete(self, pod: Document, change: LastingChange) -> LastingChange:
-        """Adds the user's kubectl flags to the command of a change, and the waiting pods to its risk."""
+        """Adds the user's kubectl flags to the command of a change, and the waiting pods and the borrowers to its risk."""
         waiting = self._competitors().of(pod["metadata"]["namespace"], change.controller) if change.risk else []
         command = with_flags(change.command, self._api.kubectl_flags)
-        return replace(change, command=command, risk=name_competitors(change.risk, waiting))
+        return self.protect_borrowers(pod, replace(change, command=command, risk=name_competitors(change.risk, waiting)))
+
+    def protect_borrowers(self, pod: Document, change: LastingChange) -> LastingChange:
+        """Returns the edit of the pod's manifest in words, with that risk, if a new pod can take memory that is lent."""
+        if not (change.shares_bytes and self._lending_rooms):
+            return change
+        namespace = pod["metadata"]["namespace"]
+        replicas = replicas_of(pod, self.objects("pods", namespace))
+        old = [f"{namespace}/{replica['metadata']['name']}" for replica in replicas if is_running(replica)]
+        count = count_replicas(find_controller(self._api, pod), len(old))
+        pods = NewPods(shares_bytes=change.shares_bytes, count=count, old=old, stops_first=bool(change.risk))
+        return in_words(change, list(explain_taken_loans(self._lending_rooms, pods)))
 
     def explain_larger_template(self, pod: Document, controller: Controller | None, added_bytes: int) -> Iterator[str]:
         """Yields a clause for each reason why new pods may not start if each has `added_bytes` more than this pod's own."""
@@ -123,6 +142,16 @@ class Facts:
             for document in self._api.in_full().list_all(resource, namespace=self._namespace):
                 objects[document["metadata"]["namespace"]].append(document)
         return objects
+
+    @cached_property
+    def _lending_nodes(self) -> dict[str, NodeUsage]:
+        """The usage of the nodes on which the user sees a share with a maximum. Most clusters have none."""
+        nodes = set[str]().union(*self._api.read_everywhere("resourceclaims", borrower_nodes_in).result())
+        return {use.node: use for use in read_uses(self._api, sorted(nodes), namespace=self._namespace)[0]} if nodes else {}
+
+    @cached_property
+    def _lending_rooms(self) -> list[GpuRoom]:
+        return [room for place in (self._gpus if self._lending_nodes else ()) if (room := self.lending_room(*place))]
 
     @cached_property
     def _published(self) -> dict[GpuLocation, PublishedGpu]:

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import NamedTuple
 
 from vgpu_kube.share_size import MIN_MEMORY_BYTES
 from vgpu_kubectl.features.sizing.sizes import RequestedTotals, Size
@@ -25,13 +26,21 @@ _NOISE_BYTES = 128 * MIB  # The driver attributes a little of each GPU's memory 
 _MAX_RESERVE_BYTES = GIB  # dra-plugin before 0.8.0 tells a tenant only the GPU's total, which includes the driver's reserve.
 
 
+class Loan(NamedTuple):
+    """What a container uses above its share. `pod` is "namespace/pod"."""
+
+    pod: str
+    container: str
+    borrowed_bytes: int
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GpuRoom:
     """One GPU's capacity for shares. `holders` has the bytes of each holder, by "namespace/pod".
 
     `free` excludes `foreign_bytes`, which processes outside all shares use. `held_back_bytes` is what the memory ratio leaves for
-    those. Borrowers use `lent_bytes` of `free`. Unless it `is_exact`, the user sees only some holders, and `free` is an
-    upper bound.
+    those. Borrowers use `lent_bytes` of `free`, the sum of the `loans`. Unless it `is_exact`, the user sees only some holders
+    and loans, and `free` is an upper bound.
     """
 
     node: str
@@ -43,16 +52,32 @@ class GpuRoom:
     lent_bytes: int = 0
     is_exact: bool = True
     is_oversubscribed: bool = False
+    loans: tuple[Loan, ...] = ()
 
     def __str__(self) -> str:
         return f"GPU {self.gpu} of {self.node}"
+
+    @property
+    def borrowers(self) -> list[str]:
+        return list(dict.fromkeys(loan.pod for loan in self.loans))
+
+    def for_growth_of(self, pod: str, container: str) -> GpuRoom:
+        """Returns the room without the container's own loan, which its larger share replaces."""
+        loans = tuple(loan for loan in self.loans if (loan.pod, loan.container) != (pod, container))
+        return replace(self, loans=loans, lent_bytes=sum(loan.borrowed_bytes for loan in loans))
+
+    @property
+    def unlent(self) -> Size:
+        """The free capacity that no borrower uses."""
+        return replace(self.free, memory_bytes=max(self.free.memory_bytes - self.lent_bytes, 0))
 
     def describe(self, own: str = "") -> list[str]:
         """Returns a clause for the free capacity, and others for what holds the rest. It omits the holder `own`."""
         free = f"{'' if self.is_exact else 'at most '}{format_quantity(self.free.memory_bytes)}"
         clauses = [f"{self} has {free} free{'' if self.free.cores_percent else ', but no compute'}"]
         if self.lent_bytes:
-            clauses.append(f"borrowers use {format_quantity(self.lent_bytes)} of that, and a share that needs it stops them")
+            lent = f"{format_quantity(self.lent_bytes)} of that ({listed(self.borrowers)})"
+            clauses.append(f"borrowers use {lent}, and a share that needs it stops them")
         others = [(name, held) for name, held in Counter(self.holders).most_common() if name != own]
         if others:
             clauses.append(f"shares on it: {listed([f'{name} {format_quantity(held)}' for name, held in others])}")
@@ -110,7 +135,8 @@ def with_usage(room: GpuRoom, use: NodeUsage) -> GpuRoom:
     Only the node's monitor shows those. On an oversubscribed GPU, the shares' managed memory would look the same.
     """
     parts = [part for container in use.containers for part in container.parts if part.device == f"vgpu-{room.gpu}"]
-    room = replace(room, lent_bytes=sum(map(borrowed_bytes, parts)))
+    loans = read_loans(use, room.gpu)
+    room = replace(room, loans=loans, lent_bytes=sum(loan.borrowed_bytes for loan in loans))
     used_bytes = next((gpu.memory_used_bytes for gpu in use.gpus if gpu.number == room.gpu), None)
     if used_bytes is None or room.is_oversubscribed or use.unknown or any(part.memory_used_bytes is None for part in parts):
         return room
@@ -121,17 +147,24 @@ def with_usage(room: GpuRoom, use: NodeUsage) -> GpuRoom:
     return replace(room, free=replace(room.free, memory_bytes=free_bytes), foreign_bytes=foreign_bytes)
 
 
+def read_loans(use: NodeUsage, gpu: int) -> tuple[Loan, ...]:
+    """Returns the current loans on a GPU of the node."""
+    parts = ((usage, part) for usage in use.containers for part in usage.parts if part.device == f"vgpu-{gpu}")
+    loans = (Loan(f"{usage.namespace}/{usage.pod}", usage.container, borrowed_bytes(part)) for usage, part in parts)
+    return tuple(loan for loan in loans if loan.borrowed_bytes)
+
+
 def borrowed_bytes(part: DeviceUsage) -> int:
     """Returns what a borrower uses above its share."""
     return max((part.memory_used_bytes or 0) - (part.memory_limit_bytes or 0), 0) if part.memory_max_bytes else 0
 
 
 def plan_growth(held: Size, wanted: Size, *, least_bytes: int, room: GpuRoom | None, budget: Allowance | None) -> Size:
-    """Returns the size to request for a share of `held`: `wanted`, or as much of it as is free.
+    """Returns the size to request for a share of `held`: `wanted`, or as much of it as is free and not lent.
 
     Its memory stays as it is if less than `least_bytes` fit. Room that is unknown is no obstacle, because a resize can try it.
     """
-    free = room.free if room else Size(memory_bytes=wanted.memory_bytes, cores_percent=WHOLE_PERCENT)
+    free = room.unlent if room else Size(memory_bytes=wanted.memory_bytes, cores_percent=WHOLE_PERCENT)
     free_bytes = _least(free.memory_bytes, budget.free_bytes if budget else None) // MIB * MIB
     free_percent = _least(free.cores_percent, budget.free_percent if budget else None)
     if free_bytes < MIN_MEMORY_BYTES or not free_percent:  # An extension takes some of both.
@@ -140,6 +173,14 @@ def plan_growth(held: Size, wanted: Size, *, least_bytes: int, room: GpuRoom | N
     if memory_bytes < min(least_bytes, wanted.memory_bytes):
         memory_bytes = held.memory_bytes
     return Size(memory_bytes=memory_bytes, cores_percent=min(wanted.cores_percent, held.cores_percent + free_percent))
+
+
+def portion(free: int, *, among: int, least: int, offered: int = 0) -> int:
+    """Returns one replica's part of a free amount, of which others were already `offered` some.
+
+    The parts are equal. If that leaves each with less than the `least` that helps, as many replicas as possible get that.
+    """
+    return max(min(max(free // among, least), free - offered), 0)
 
 
 def count_fitting(free: Sequence[Size], size: Size) -> int:

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from vgpu_kube.max_memory import MAX_MEMORY
 from vgpu_kube.pods.short_form import written_limits
 from vgpu_kubectl.features.resize.policy.target import Share, Target
-from vgpu_kubectl.features.sizing.changes import Controller, LastingChange
+from vgpu_kubectl.features.sizing.changes import Controller
 from vgpu_kubectl.features.sizing.sizes import MINIMUM, UNCHANGED, ZERO, RequestedTotals, Size
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_state.claims import ComputePolicy
+from vgpu_state.usage import NEAR_LIMIT_PERCENT
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,9 +64,12 @@ def explain_objections(replicas: Replicas, target: Target, edited: RequestedTota
         yield f"a maximum below the share is rejected, so raise or remove the copy's annotation {MAX_MEMORY}"
 
 
-def in_words(change: LastingChange, reasons: Sequence[str]) -> LastingChange:
-    """Returns the change without its command if there are reasons against it. They become a part of its risk."""
-    return replace(change, command="", risk="; ".join(filter(None, (*reasons, change.risk)))) if reasons else change
+def has_outgrown(share: Share, peak_bytes: int | None, manifest_bytes: int | None = None) -> bool:
+    """Returns whether the share was resized, and its peak would fill the one in its manifest. That defaults to its own claim."""
+    added = added_totals(share.own, share.limit, len(share.extensions))
+    manifest_bytes = manifest_bytes or share.own.memory_bytes
+    is_resized = share.own != ZERO and manifest_bytes < (added.memory_bytes or 0)
+    return is_resized and (peak_bytes or 0) * 100 >= manifest_bytes * NEAR_LIMIT_PERCENT
 
 
 def _is_lost(share: Share, edited: RequestedTotals) -> bool:

@@ -95,6 +95,10 @@ class Target:
         return str(self.pod["metadata"]["name"])
 
     @property
+    def namespace(self) -> str:
+        return str(self.pod["metadata"]["namespace"])
+
+    @property
     def node(self) -> str:
         return str(self.pod["spec"]["nodeName"])
 

@@ -1,7 +1,8 @@
 """Explains a stalled rollout: the new pod waits for its predecessors' resources, and they wait for the new pod. Pure.
 
-The old pods are the service, so a strategy that stops them first is offered only if each holds what its successor needs, and no
-other pod is seen to wait that could take the released GPU. It is a command only if nothing is hidden.
+The old pods are the service, so a strategy that stops them first is offered only if each holds what its successor needs. It is
+a command only if nothing is hidden, and no other pod is seen to wait that could take the released GPU. Otherwise it is in words,
+with those pods: they may be waiting for the room that this rollout frees.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from vgpu_kubectl.features.why.unknowns import unchecked_rules
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.output.lists import listed
 
+_RECREATE = "use the strategy Recreate, which stops all old pods at once"
 _ONE_AT_A_TIME = {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}
 
 
@@ -45,18 +47,23 @@ def explain_rollout(  # noqa: PLR0913
     stall = f"the rolling update of {workload} has no {lacks} for the new pod beside its predecessor {listed(sorted(old))}"
     if view is None:
         return f"{stall}; `kubectl vgpu why` checks whether another strategy completes it"
-    if not _keeps_old_pods(view):
-        return f"{stall}; its strategy already lets it stop old pods first"
-    return f"{stall}; {_objection(pod, claims, view) or _stop_old_pods(pod, claims, view, is_one_pod_enough=is_one_pod_enough)}"
+    if _keeps_old_pods(view):
+        remedy = _objection(pod, claims, view) or _stop_old_pods(pod, claims, view, is_one_pod_enough=is_one_pod_enough)
+    elif _has_stopped_enough(pod, view):
+        edit = f"{_RECREATE}, because the present one stops no further pod until a new one is ready"
+        remedy = _objection(pod, claims, view) or _format(pod, claims, view, edit, "")
+    else:
+        remedy = "its strategy already lets it stop old pods first; if that does not complete it, make room, or undo the update"
+    return f"{stall}; {remedy}"
 
 
 def explain_by_requests(pod: Document, claims: Sequence[Document], view: NamespaceView, *, lacks: str) -> str:
     """Explains a stalled rollout if the free amount is unknown.
 
-    Returns "" unless a predecessor has a node and the workload's strategy keeps it running.
+    Returns "" unless a predecessor has a node, and the workload's strategy stops no further one.
     """
     old = list(map(full_name, _running_predecessors(pod, view)))
-    if not old or not _keeps_old_pods(view):
+    if not old or not (_keeps_old_pods(view) or _has_stopped_enough(pod, view)):
         return ""
     return explain_rollout(pod, old, view, lacks=lacks, is_one_pod_enough=True, claims=claims)
 
@@ -71,6 +78,13 @@ def _keeps_old_pods(view: NamespaceView) -> bool:
     return not (controller and controller.document) or strategies.keeps_old_pods(controller.kind, controller.document["spec"])
 
 
+def _has_stopped_enough(pod: Document, view: NamespaceView) -> bool:
+    """Returns whether a Deployment has stopped old pods, and still no new one fits, as when another pod has taken their room."""
+    is_stopping = any("deletionTimestamp" in old["metadata"] for old in view.predecessors(pod))
+    lacks_replicas = len(view.running_replicas(pod)) < view.count_replicas(pod)
+    return read_pod(pod).workload.startswith("Deployment ") and lacks_replicas and not is_stopping
+
+
 def _objection(pod: Document, claims: Sequence[Document], view: NamespaceView) -> str:
     """Returns why the old pods must keep running, or ""."""
     if not all(view.makes_room(old, pod, claims) for old in _running_predecessors(pod, view)):
@@ -80,11 +94,8 @@ def _objection(pod: Document, claims: Sequence[Document], view: NamespaceView) -
         )
     peak_bytes = max((peak.memory_bytes for name in share_containers(pod) for peak in view.peaks_of(pod, name)), default=0)
     if peak_bytes > _largest_bytes(requested_by(pod, claims)):
-        return f"an old pod has used {format_quantity(peak_bytes)}, which the new share does not hold, so check its size first"
-    if waiting := view.competitors(pod):
         return (
-            f"the pending pod {listed(waiting)} could take the GPU of an old pod that stops first; "
-            "make room, undo the update, or repeat this command when no other pod waits for a GPU"
+            f"an old pod has used {format_quantity(peak_bytes)}, which the new share does not hold; raise it, or undo the update"
         )
     return ""
 
@@ -97,16 +108,26 @@ def _stop_old_pods(pod: Document, claims: Sequence[Document], view: NamespaceVie
     is_known = controller is not None and controller.document is not None
     has_all = not is_known or len(view.running_replicas(pod)) >= view.count_replicas(pod)
     if kind == "Deployment" and not (is_one_pod_enough and has_all):
-        edit = "use the strategy Recreate, because with maxSurge: 0 one stopped pod may not free enough"
+        edit = f"{_RECREATE}, because with maxSurge: 0 one stopped pod may not free enough"
     elif (fits := _fits_in_place(pod, claims, view) if is_one_pod_enough else None) is False:
-        return "the new pod does not fit in the place of each old one, so stopping one first could leave neither running"
-    elif fits and is_known and _is_large_enough(pod, claims, view):
+        return (
+            "the new pod does not fit in the place of each old one, so stopping one first could leave neither running; "
+            "lower its other requests, make room, or undo the update"
+        )
+    elif fits and is_known and _is_large_enough(pod, claims, view) and not view.competitors(pod):
         patch = json.dumps({"spec": {field: _ONE_AT_A_TIME}}, separators=(",", ":"))
         command = shlex.join(("kubectl", "patch", str(controller), "-n", pod["metadata"]["namespace"], "-p", patch))
-    if controller and not is_known:
+    return _format(pod, claims, view, edit, command)
+
+
+def _format(pod: Document, claims: Sequence[Document], view: NamespaceView, edit: str, command: str) -> str:
+    """Formats a change of the strategy, with the tool or operator through which to make it, and its risk."""
+    if (controller := view.controller) and controller.document is None:
         edit += f", through {controller}"
     edit, command = risks.respect_manager(controller.document if controller else None, edit, command)
-    return view.format_change(pod, LastingChange(controller=str(controller), edit=edit, command=command, risk=risks.OUTAGE))
+    shares_bytes = tuple(filter(None, (asked.memory_bytes for asked in requested_by(pod, claims))))
+    change = LastingChange(controller=str(controller), edit=edit, command=command, risk=risks.OUTAGE, shares_bytes=shares_bytes)
+    return view.format_change(pod, change)
 
 
 def _fits_in_place(pod: Document, claims: Sequence[Document], view: NamespaceView) -> bool | None:

@@ -31,7 +31,8 @@ class NamespaceView:
     """A pod's namespace. `controller` is None for a bare pod. `pods` and `claims` are read on the first call.
 
     `flags` are those of kubectl that select the cluster. `unscheduled` are the pods without a node, of all namespaces if the
-    user can list them. `read_peaks` returns a container's peaks in running pods. Only deprecated functions read `cluster`.
+    user can list them. `read_peaks` returns a container's peaks in running pods. `protect_borrowers` is that of `Facts`.
+    Only deprecated functions read `cluster`.
     """
 
     controller: Controller | None
@@ -42,6 +43,7 @@ class NamespaceView:
     cluster: Callable[[], Any] | None = None
     snapshot: Snapshot | None = None
     read_peaks: Callable[[Sequence[Document], str], Sequence[Peak]] = lambda pods, _container: [Peak()] * len(pods)
+    protect_borrowers: Callable[[Document, LastingChange], LastingChange] = lambda _pod, change: change
 
     def competitors(self, pod: Document) -> list[str]:
         """Returns the names of the pending pods that could take a GPU that the pod's workload releases."""
@@ -65,9 +67,9 @@ class NamespaceView:
         return with_init_containers(pod, self.read_peaks(running, container) if running else ())
 
     def format_change(self, pod: Document, change: LastingChange) -> str:
-        """Returns the edit, its risk with the pods that wait, and its command for the user's cluster."""
+        """Returns the edit, its risk with the pods that wait or borrow, and its command for the user's cluster."""
         risk = change.risk and risks.name_competitors(change.risk, self.competitors(pod))
-        return risks.format_with_risk(change.edit, risk, with_flags(change.command, self.flags))
+        return self.protect_borrowers(pod, replace(change, risk=risk, command=with_flags(change.command, self.flags))).clause
 
     def predecessors(self, pod: Document) -> list[Document]:
         """Returns the pods of earlier revisions of the pod's workload."""
