@@ -35,7 +35,7 @@ _GPU: Mapping[str, tuple[str, Callable[[PhysicalGpuUsage], int | None]]] = {
 }
 _CONTAINER: Mapping[str, tuple[str, Callable[[DeviceUsage], int | None]]] = {
     "vgpu_container_memory_limit_bytes": (
-        "GPU memory limit of the container, with its resizes; absent for a whole GPU. Usage can exceed it during a shrink, "
+        "GPU memory limit of the container, with its resizes; a whole GPU has none. Usage can exceed it during a shrink, "
         "and for a borrower, whose share it is",
         lambda part: part.memory_limit_bytes,
     ),

@@ -26,7 +26,7 @@ NEEDS_WEBHOOK = "Spreading needs the webhook; add components/webhook (Helm: comp
 _SATURATED_PERCENT = 90
 _IDLE_PERCENT = 5  # of a GPU or a share
 _TREND_MINUTES = 60
-_PAGE = "docs/operate/placement.md#levels"
+_PAGE = "docs/operate/placement.md#spread-shares-over-gpus"
 _ANNOTATION = f"`{spreading.GPU_POLICY}: spread`"
 
 ChangeCompleter = Callable[[Document, LastingChange], LastingChange]
