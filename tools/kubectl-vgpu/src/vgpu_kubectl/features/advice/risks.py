@@ -20,7 +20,7 @@ DELETION = f"the pod loses its files outside persistent volumes, and {_TAKEN} it
 SHRINKING = f"{_TAKEN} the released capacity, the share cannot grow back"
 MAY_NOT_START = "so a new pod may not start"
 # It precedes the command that labels a node for vgpu-manager.
-SECOND_STACK = "two stacks would allocate the same GPUs (docs/migrate/node-by-node.md#beside-other-gpu-stacks), so if no other serves that node"
+SECOND_STACK = "two stacks would allocate the same GPUs (docs/migrate/node-by-node.md), so if no other serves that node"
 _MAX_NAMED = 3
 _SCHEDULED_JOB = re.compile(r"(.+)-[0-9]{8}")  # A CronJob appends the minutes since 1970 to its name.
 
