@@ -91,7 +91,7 @@ def test_hold_ends_if_its_victim_is_stuck(world):
     assert world.advance(10) == [
         "new: attempt 1 failed: the room did not become free, or another pod took it. It retries in 5 s",
         "release a",
-        "new: it needs the room of a pod that is stuck in Terminating on node a",
+        "new: it needs the room of a pod that is stuck in Terminating on node a; check its finalizers, and that node's kubelet",
     ]
 
 
@@ -378,7 +378,9 @@ def test_pod_without_a_chance_is_retried_at_doubling_intervals(two_nodes):
 
 def test_pod_is_retried_and_told_the_new_reason_as_soon_as_the_scheduler_rejects_more_nodes(two_nodes):
     two_nodes.wait("new", WHOLE, cpu=17, rejected=0)
-    assert two_nodes.advance(8) == ["new: the scheduler reports another obstacle than a lack of GPUs"]
+    assert two_nodes.advance(8) == [
+        "new: the scheduler reports another obstacle than a lack of GPUs; see the Event FailedScheduling"
+    ]
 
     two_nodes.wait("new", WHOLE, cpu=17)
 

@@ -258,8 +258,11 @@ def _get_stuck(world):
 @pytest.mark.parametrize(
     ("exempt", "reason"),
     [
-        (_get_stuck, "that is stuck in Terminating on node a"),
-        (lambda world: {"protected": list(world.inventory.pods)}, "on node a whose deletion the API server denies"),
+        (_get_stuck, "that is stuck in Terminating on node a; check its finalizers, and that node's kubelet"),
+        (
+            lambda world: {"protected": list(world.inventory.pods)},
+            "on node a whose deletion the API server denies; see the controller's log",
+        ),
         (
             lambda world: world.change_pod("old", "spec", schedulingGroup={"podGroupName": "job"}) or {},
             "on node a whose PodGroup may only be preempted as a whole",

@@ -42,7 +42,9 @@ _RULES_VIOLATED = NoPreemption(
     "its pod affinity, anti-affinity, topology spread constraints, host ports or volumes exclude every GPU node, even without "
     "the pods that it may preempt"
 )
-_OTHER_CAUSE = NoPreemption("the scheduler reports another obstacle than a lack of GPUs", awaits_hold=True)
+_OTHER_CAUSE = NoPreemption(
+    "the scheduler reports another obstacle than a lack of GPUs; see the Event FailedScheduling", awaits_hold=True
+)
 _OLD_MESSAGE = NoPreemption("it waits for the scheduler to try it again, because the nodes have changed", awaits_hold=True)
 _OVER_BUDGET = NoPreemption("it would exceed the GPU budget of its namespace")
 _BEHIND_OTHERS = NoPreemption("it waits until the preemption of other pods is complete", awaits_hold=True)
@@ -50,8 +52,8 @@ _UNKNOWN_RULE = (
     "the scheduler excludes some nodes by a rule that the controller does not evaluate ({}); select the suitable nodes with a "
     "nodeSelector"
 )
-_STUCK = "it needs the room of a pod that is stuck in Terminating on node {}"
-_DENIED = "it needs the room of a pod on node {} whose deletion the API server denies"
+_STUCK = "it needs the room of a pod that is stuck in Terminating on node {}; check its finalizers, and that node's kubelet"
+_DENIED = "it needs the room of a pod on node {} whose deletion the API server denies; see the controller's log"
 _GROUPED = "it needs the room of a pod on node {} whose PodGroup may only be preempted as a whole"
 
 
