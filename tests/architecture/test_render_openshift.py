@@ -150,7 +150,7 @@ def _narrower(scc: Object) -> Iterator[tuple[str, Object]]:
 
 
 def _pod_specs(node: object) -> Iterator[Object]:
-    if isinstance(node, dict) and "containers" in node:
+    if isinstance(node, dict) and isinstance(node.get("containers"), list):  # a chart's values can have a mapping there
         yield node
     elif isinstance(node, dict | list):
         children = node.values() if isinstance(node, dict) else node
