@@ -14,7 +14,7 @@ struct device {
     bool is_mps_client;
     uint64_t pinned_limit_mib; /* of MPS; 0: none */
     unsigned multiprocessors, threads_per_multiprocessor;
-    uint64_t held_mib;
+    uint64_t held_mib, managed_mib;
     CUcontext primary;
     CUmemoryPool default_pool, graph_pool;
     uint64_t busy_until_ns, queued_ns; /* when the last launch ends, and the duration of all launches so far */
@@ -33,7 +33,7 @@ struct block {
     size_t bytes;
     bool is_accessible;
     CUcontext context;     /* which frees it when it is destroyed, or NULL */
-    bool is_managed;
+    bool is_managed, is_resident; /* a managed block is resident once the GPU has written to it */
     CUmemoryPool pool;     /* which it is taken from, or NULL */
     struct physical *maps; /* the handle of cuMemMap, or NULL */
 };

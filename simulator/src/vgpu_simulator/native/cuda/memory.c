@@ -1,5 +1,6 @@
-/* Plain, pitched and managed memory, arrays, and copies. Managed memory takes no video memory, as if no kernel ever touched it. */
+/* Plain, pitched and managed memory, arrays, and copies. Managed memory is on the GPU only after cuMemsetD8, and denies no allocation. */
 #include "driver.h"
+#include "ledger.h"
 
 #include <string.h>
 #include <sys/mman.h>
@@ -65,8 +66,20 @@ static CUresult allocate_linear(CUdeviceptr *address, size_t bytes, bool is_mana
     return CUDA_SUCCESS;
 }
 
+static void set_resident(struct block *block, bool is_resident)
+{
+    if (!block->is_managed || block->is_resident == is_resident)
+        return;
+    struct device *device = block->context->device;
+    uint64_t mib = whole_pages(block->bytes) >> 20;
+    device->managed_mib = is_resident ? device->managed_mib + mib : device->managed_mib - mib;
+    block->is_resident = is_resident;
+    ledger_hold_managed(device->gpu->minor, device->managed_mib);
+}
+
 static void release(enum kind kind, struct block *block)
 {
+    set_resident(block, false);
     memory_return(block->context->device, block->is_managed ? 0 : whole_pages(block->bytes));
     block_delete(kind, block);
 }
@@ -173,6 +186,8 @@ EXPORT CUresult cuMemsetD8_v2(CUdeviceptr address, unsigned char value, size_t c
 {
     ENTER_CONTEXT(memory_on_host(address, count) != NULL);
     memset((void *)address, value, count < MEMSET_BYTES ? count : MEMSET_BYTES);
+    if (count > 0)
+        set_resident(block_at(address), true);
     return CUDA_SUCCESS;
 }
 

@@ -14,8 +14,10 @@ static nvmlReturn_t gate_either(const char *function, nvmlDevice_t device, const
     nvmlReturn_t status = gate_mig(function, &(struct selector){.by = BY_EITHER_HANDLE, .handle = device}, gpu, mig);
     if (status == NVML_SUCCESS && mig->uuid[0] == '\0' && in_mig_mode(gpu) && !may_monitor())
         return NVML_ERROR_NO_PERMISSION;
-    if (status == NVML_SUCCESS)
+    if (status == NVML_SUCCESS) {
         ledger_add_to(gpu);
+        ledger_add_managed_to(gpu);
+    }
     return status == NVML_SUCCESS && result == NULL ? NVML_ERROR_INVALID_ARGUMENT : status;
 }
 
