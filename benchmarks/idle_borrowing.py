@@ -125,7 +125,7 @@ async def _run(*, seconds: int, turns: int) -> None:
         _print_costs([[milliseconds * 3.6 / seconds for milliseconds in node_ms] for node_ms in used_ms])
         delays_s = await _take_turns(lending, turns)
     print(f"\nFreed memory reached the other borrower after {', '.join(f'{delay_s:.1f}' for delay_s in delays_s)} s.")
-    print(targets.at_most("the longest delay in s", max(delays_s), target=10))
+    print(targets.at_most("the longest delay in s", max(delays_s), target=1.5))
 
 
 async def _take_turns(node: _Node, turns: int) -> list[float]:
@@ -135,7 +135,7 @@ async def _take_turns(node: _Node, turns: int) -> list[float]:
     for turn in range(turns):
         node.use({holder: _LOAN_MIB})
         await node.wait_for_limit(waiter, allows_loan=False)
-        await asyncio.sleep(_QUIET_S + 0.2 + turn)  # each free has another position between two polls
+        await asyncio.sleep(_QUIET_S + turn / turns)  # each free has another position between two polls
         freed_s = time.monotonic()
         node.use({})
         await node.wait_for_limit(waiter, allows_loan=True)

@@ -19,7 +19,8 @@ spec:
         - name: main
           image: docker.io/library/python:3.11-slim
           command: [sleep, infinity]
-          resources: {limits: {manager.nvidia.com/memory: 512Mi, manager.nvidia.com/max-memory: 6Gi}}
+          # With no layer on the GPU, llama.cpp and Ollama still need more than 512Mi.
+          resources: {limits: {manager.nvidia.com/memory: 1Gi, manager.nvidia.com/max-memory: 6Gi}}
 ---
 apiVersion: apps/v1
 kind: Deployment

@@ -41,6 +41,7 @@ REPLACED = re.compile(
     "/labels/(helm.sh/chart|app.kubernetes.io/version)$"
     "|^/(Job/vgpu-label-namespace|Pod/vgpu-test)/metadata/name$"  # it ends in a hash of the spec
     "|/annotations/checksum/pod-template$"  # a hash that includes the version
+    '|^/ClusterRole/vgpu-manager/rules/.*"resources": \\["pods"\\], "verbs": \\["get"\\]'  # `borrowing` reads no pods
 )
 # The values to start from, and those whose effect is compared.
 CASES: list[tuple[Object, Object]] = [

@@ -295,11 +295,9 @@ def test_without_nri_the_pod_has_no_nri_plugin_and_needs_nothing_from_the_runtim
 
 @pytest.mark.parametrize(
     ("components", "reads_pods"),
-    [([], False), (["../../components/eager-claims"], True), ([_WITHOUT_NRI], True), (["../../components/borrowing"], True)],
+    [([], False), (["../../components/eager-claims"], True), ([_WITHOUT_NRI], True), (["../../components/borrowing"], False)],
 )
-def test_dra_plugin_may_read_pods_only_for_eager_claims_and_borrowing(
-    overlay: Path, components: list[str], reads_pods: bool
-) -> None:
+def test_dra_plugin_may_read_pods_only_for_eager_claims(overlay: Path, components: list[str], reads_pods: bool) -> None:
     objects = render(_write(overlay, components=components))
 
     assert ({"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]} in objects["ClusterRole"]["rules"]) is reads_pods

@@ -1,12 +1,13 @@
-"""Services take turns on the used machine's card, with the component `borrowing` and the shipped timers.
+"""The one-node page's examples take turns on the used machine's card, with the component `borrowing` and the shipped timers.
 
-The card publishes 6851 MiB. `llm` and `photos` have 512Mi with a maximum of 6Gi, and `media` has 1Gi. So a borrower's limit is
-5315 MiB while the other is within its share. Sizes include the CUDA context.
+The card publishes 6851 MiB. `llm` has 1Gi and `photos` 512Mi, each with a maximum of 6Gi, and `media` has 1Gi. Beside the
+desktop, 49 MiB of the rest stay free for a context. So `llm` can reach 5266 MiB, and `photos` 4754. Sizes include contexts.
 """
 
 from __future__ import annotations
 
 import base64
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,19 +15,31 @@ import pytest
 
 from vgpu_simulator.polling import wait_until
 from vgpu_state.files.vgpu_config import decode_limits
-from vgpu_testkit.cluster.one_node.borrowing import PROGRAM, cuda_process
-from vgpu_testkit.cluster.one_node.installed import apply, used_cluster
+from vgpu_testkit import manual
+from vgpu_testkit.cluster.one_node import builds
+from vgpu_testkit.cluster.one_node.borrowing import cuda_process
+from vgpu_testkit.cluster.one_node.installed import PAGE, apply, import_build, used_cluster
 from vgpu_testkit.cluster.one_node.node import OneNode
 from vgpu_testkit.cluster.pods import assert_no_restarts
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.used_machine.scene import IMAGE, TAKING_TURNS
 
 _CLAIMS = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims"
+_MAINTENANCE = "docs/operate/one-node-maintenance.md"
+
+# It takes all that its context leaves of 3 GiB in one allocation, and does not retry.
+_NEWCOMER = """
+import ctypes, sys
+cuda, handle = ctypes.CDLL("libcuda.so.1"), ctypes.c_void_p()
+assert cuda.cuInit(0) == cuda.cuDevicePrimaryCtxRetain(ctypes.byref(handle), 0) == cuda.cuCtxSetCurrent(handle) == 0
+print("result", cuda.cuMemAlloc_v2(ctypes.byref(handle), ctypes.c_size_t(3072 - 300 << 20)))
+"""
 
 
 @pytest.fixture(scope="module")
 def node(containerd_program: Path, native: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[OneNode]:
     with used_cluster(containerd_program, native, tmp_path_factory.mktemp("build"), TAKING_TURNS) as started:
+        started.paste(manual.step_with(PAGE, "kubectl apply -f examples/one-node/shares.yaml"))
         yield started
 
 
@@ -39,7 +52,7 @@ def test_changing_limit_writes_nothing_and_raises_no_event(node: OneNode) -> Non
 
     with cuda_process(node, "llm") as llm:
         # Each limit takes one poll, and the usage is above the share in all of them.
-        for used_mib, left_mib in ((1024, 4803), (2048, 3779), (3072, 2755), (4096, 1731), (5120, 707)):
+        for used_mib, left_mib in ((2048, 3730), (3072, 2706), (4096, 1682), (5120, 658)):
             assert llm.grow_to(used_mib) == used_mib
             wait_until(lambda left_mib=left_mib: _limit_mib(node, "photos") == left_mib, f"photos has a limit of {left_mib} MiB")
         # The monitor samples usage at its own pace, so the limits can change before it has seen any.
@@ -52,14 +65,14 @@ def test_changing_limit_writes_nothing_and_raises_no_event(node: OneNode) -> Non
 def test_services_take_turns_and_each_share_keeps_its_guarantee(node: OneNode) -> None:
     with cuda_process(node, "llm") as llm, cuda_process(node, "photos") as photos, cuda_process(node, "media") as media:
         assert llm.grow_to(5120) == 5120
-        photos.wait_for_limit(707)
-        assert (photos.grow_to(5120), media.grow_to(5120)) == (704, 1024)
+        photos.wait_for_limit(658)
+        assert (photos.grow_to(5120), media.grow_to(5120)) == (656, 1024)
 
         llm.free()
-        photos.wait_for_limit(5315)
-        assert photos.grow_to(5120) == 5120
-        llm.wait_for_limit(707)
-        assert (llm.grow_to(5120), photos.held_mib(), media.held_mib()) == (704, 5120, 1024)
+        photos.wait_for_limit(4754)
+        assert photos.grow_to(4608) == 4608
+        llm.wait_for_limit(1170)
+        assert (llm.grow_to(5120), photos.held_mib(), media.held_mib()) == (1168, 4608, 1024)
 
     _assert_undisturbed(node)
 
@@ -67,7 +80,7 @@ def test_services_take_turns_and_each_share_keeps_its_guarantee(node: OneNode) -
 def test_restart_of_our_pod_stops_no_borrower(node: OneNode) -> None:
     with cuda_process(node, "llm") as llm, cuda_process(node, "photos") as photos:
         assert llm.grow_to(5120) == 5120
-        photos.wait_for_limit(707)
+        photos.wait_for_limit(658)
 
         node.shell(
             "kubectl delete pod --namespace vgpu-manager --selector app.kubernetes.io/component=node && "
@@ -75,7 +88,7 @@ def test_restart_of_our_pod_stops_no_borrower(node: OneNode) -> None:
         )
 
         assert llm.grow_to(5200) == 5200
-        photos.wait_for_limit(627)  # the new dra-plugin has polled
+        photos.wait_for_limit(578)  # the new dra-plugin has polled
         assert llm.held_mib() == 5200
 
     _assert_undisturbed(node)
@@ -85,52 +98,56 @@ def test_recreated_neighbor_stops_no_borrower_and_gets_its_share_back(node: OneN
     node.shell("kubectl scale deployment/media --replicas=0 && kubectl wait pod --selector app=media --for=delete --timeout=2m")
 
     with cuda_process(node, "llm") as llm:  # it registers, so its limit is computed while `media` has no claim
-        assert llm.grow_to(6144) == 5312
+        assert llm.grow_to(6144) == 5264
         node.shell("kubectl scale deployment/media --replicas=1")
         node.wait_ready("media")
         with cuda_process(node, "media") as media:
-            assert (media.grow_to(6144), llm.held_mib()) == (1024, 5312)
+            assert (media.grow_to(6144), llm.held_mib()) == (1024, 5264)
 
         # The ReplicaSet creates the successor at once, while the old pod still has its share.
         node.shell("kubectl delete pod --selector app=media --grace-period=10")
         node.wait_ready("media")
         with cuda_process(node, "media") as media:
-            assert (media.grow_to(6144), llm.held_mib()) == (1024, 5312)
+            assert (media.grow_to(6144), llm.held_mib()) == (1024, 5264)
 
     _assert_undisturbed(node)
 
 
-def test_new_share_stops_the_borrower_before_its_container_starts(node: OneNode) -> None:
+def test_borrower_runs_through_updates_until_a_program_needs_its_memory(node: OneNode, tmp_path: Path) -> None:
     """It runs last, because it restarts a container and changes what is left to lend."""
-    container = {
-        "name": "main",
-        "image": IMAGE,
-        "command": ["python", "-c", PROGRAM, "3072"],  # it allocates at once, and does not retry
-        "stdin": True,
-        "resources": {"limits": {"manager.nvidia.com/memory": "3Gi"}},
-    }
+    container = {"name": "main", "image": IMAGE, "command": ["sleep", "infinity"]}
+    container["resources"] = {"limits": {"manager.nvidia.com/memory": "3Gi"}}
     newcomer = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "newcomer"}, "spec": {"containers": [container]}}
-    with cuda_process(node, "llm") as llm, cuda_process(node, "photos") as photos, cuda_process(node, "media") as media:
-        assert (photos.grow_to(512), media.grow_to(1024), llm.grow_to(5120)) == (512, 1024, 5120)
+    with cuda_process(node, "llm") as llm, cuda_process(node, "photos") as photos:
+        assert (llm.grow_to(4400), photos.grow_to(512)) == (4400, 512)
 
-        apply(node, [newcomer])
-        node.wait_ready("newcomer")
+        node.shell(
+            """kubectl patch deployment/media --patch '{"spec": {"strategy": {"type": "RollingUpdate"}}}' && """
+            "kubectl rollout restart deployment/media && kubectl rollout status deployment/media --timeout=3m"
+        )
+        with cuda_process(node, "llm") as second, cuda_process(node, "media") as media:
+            assert media.grow_to(1024) == 1024
+            import_build(node, builds.assemble(tmp_path / "next", "next"))
+            node.paste(manual.step_with(_MAINTENANCE, "helm upgrade vgpu"))
+            assert node.paste(manual.step_with(_MAINTENANCE, "helm test")) == Mentions("borrowed", "enforcement was not tested")
+            apply(node, [newcomer])
+            node.wait_ready("newcomer")
+            llm.wait_for_limit(2194)
+            assert (llm.held_mib(), second.held_mib()) == (4400, 300)
+            _assert_undisturbed(node)
 
-        wait_until(lambda: "holds" in node.cluster.api.log("default", "newcomer"), "the new container has allocated")
-        assert node.cluster.api.log("default", "newcomer") == Mentions("holds 3072 of 3072")
-        assert (llm.wait_for_exit(), photos.held_mib(), media.held_mib()) == (137, 512, 1024)
+            assert node.shell(f"kubectl exec newcomer -- python -c {shlex.quote(_NEWCOMER)}") == Mentions("result 0")
+
+            assert (llm.wait_for_exit(), photos.held_mib(), media.held_mib()) == (137, 512, 1024)
 
     wait_until(lambda: _status(node, "llm")["restartCount"] and _status(node, "llm")["ready"], "the borrower has restarted")
     assert _status(node, "llm")["lastState"]["terminated"]["exitCode"] == 137
     wait_until(lambda: _our_warnings(node), "the borrower's pod has an Event")
-    assert _our_warnings(node) == [
-        Mentions("Pod/llm", "VgpuBorrowerStopped", "5120 MiB", "a share of 512 MiB", "a new or larger share")
-    ]
-    # kubelet would retry a rejected Prepare only after more than a minute.
-    assert [event for event in node.cluster.api.events("default") if "FailedPrepareDynamicResources" in event] == []
+    figures = "4700 MiB", "a share of 1024 MiB", "had 950 MiB free", "could still allocate 3072 MiB"
+    assert _our_warnings(node) == [Mentions("Pod/llm", "VgpuBorrowerStopped", *figures)]
     assert_no_restarts(node.cluster, [pod for name, pod in node.pods().items() if name != "llm"])
     with cuda_process(node, "llm") as llm:
-        assert llm.grow_to(6144) == 2240
+        assert llm.grow_to(6144) == 2192
 
 
 def _limit_mib(node: OneNode, name: str) -> int:

@@ -219,36 +219,36 @@ def _check_self_test_can_be_interrupted(node: OneNode) -> None:
 
 
 def _check_services_take_turns(node: OneNode) -> None:
-    """A borrower gets the 6851Mi of the installation, less the other shares, in the allocator's steps of 4 MiB."""
-    for name in ("llm", "photos"):
-        wait_until(partial(_gets, node, name, 5312), f"{name} borrows all that no share has", timeout_s=420)
+    """A borrower gets the 6851Mi of the installation, less the other shares and 49Mi for a context, in steps of 4 MiB."""
+    for name, mib in (("llm", 5264), ("photos", 4752)):
+        wait_until(partial(_gets, node, name, mib), f"{name} borrows all that no share has", timeout_s=420)
     with node.holding({"photos": 8192, "media": 8192}) as held_mib:
-        assert held_mib == {"photos": 5312, "media": 1024}
-        with node.holding({"llm": 512}) as last_mib:
-            assert last_mib == {"llm": 512}
-            node.desktop.use(mib=938)  # all that the three have left of the card
+        assert held_mib == {"photos": 4752, "media": 1024}
+        with node.holding({"llm": 1024}) as last_mib:
+            assert last_mib == {"llm": 1024}
+            node.desktop.use(mib=986)  # all that the three have left of the card
             with pytest.raises(MemoryError):
-                node.desktop.use(mib=939)
+                node.desktop.use(mib=987)
             node.desktop.use(mib=600)
         wait_for_doctor(node.cluster, is_good=True)
 
 
 def _check_desktop_keeps_its_memory(node: OneNode) -> None:
-    """The ratio leaves it 935 MiB. The loan has no literal size here, because the self-test's shares are not lent yet."""
-    with node.holding({"llm": 512, "photos": 8192, "media": 8192}) as held_mib:
-        assert (held_mib["llm"], held_mib["photos"] > 512, held_mib["media"]) == (512, True, 1024)
+    """The ratio leaves it 935 MiB. The self-test has just ended, and its share is lent again."""
+    with node.holding({"llm": 1024, "photos": 8192, "media": 8192}) as held_mib:
+        assert held_mib == {"llm": 1024, "photos": 4752, "media": 1024}
         node.desktop.use(mib=935)
         node.desktop.use(mib=600)
 
 
 def _check_fourth_share_stays_pending(node: OneNode) -> None:
     """It requests 1Mi more than the three shares leave of the installation's 6851Mi."""
-    container = {"name": "main", "image": IMAGE, "resources": {"limits": {"manager.nvidia.com/memory": "4804Mi"}}}
+    container = {"name": "main", "image": IMAGE, "resources": {"limits": {"manager.nvidia.com/memory": "4292Mi"}}}
     metadata = {"name": "fourth", "annotations": {"manager.nvidia.com/use-gpu": "RTX 2070"}}
     node.cluster.api.create(PODS, {"metadata": metadata, "spec": {"containers": [container]}})
 
     node.shell("kubectl wait pod/fourth --for=condition=PodScheduled=false --timeout=2m")
-    wait_for_why(node.cluster, "fourth", "4803Mi")
+    wait_for_why(node.cluster, "fourth", "4291Mi")
     assert "nodeName" not in node.pods()["fourth"]["spec"]
     kubectl(node.cluster, "delete", "pod", "fourth")
 
@@ -333,8 +333,8 @@ def _check_limits(node: OneNode) -> None:
 
 
 def _can_borrow(node: OneNode) -> bool:
-    with node.holding({"llm": 1024}) as held_mib:
-        return held_mib == {"llm": 1024}
+    with node.holding({"llm": 2048}) as held_mib:
+        return held_mib == {"llm": 2048}
 
 
 def _check_removal(node: OneNode) -> None:

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from vgpu_simulator import polling
-from vgpu_simulator.node.manifests import Consumer, PodManifest
 from vgpu_state.files.vgpu_config import decode_limits
 from vgpu_testkit.dra.bench import Container, half_a_gpu
 from vgpu_testkit.zygote.timers import OVERRUN_POLL
 
 LLM = Container(pid=4_000_000)
 PHOTOS = Container(pod_uid="11111111-2222-4333-8444-555555555555", pid=4_000_100)
-PUBLISHED_MIB = 81079
+LENDABLE_MIB = 81079 - 384  # what the GPU publishes, less the room for a context
 MAXIMUM = {"manager.nvidia.com/max-memory": "70Gi"}
 CLAIMS = {
     LLM: replace(half_a_gpu(), annotations=MAXIMUM),
@@ -29,8 +28,8 @@ def bench(bench):
     return bench
 
 
-async def start(bench, server, container):
-    claim = CLAIMS[container]
+async def start(bench, server, container, claim=None):
+    claim = claim or CLAIMS[container]
     server.claims.put(claim.document())
     await bench.prepare(claim)
     await bench.ensure(claim, container)
@@ -69,7 +68,7 @@ async def test_limit_is_set_at_the_start_and_before_a_process_registers(bench, s
     use(bench, 60000)
     await bench.calls.record_pids(CLAIMS[PHOTOS].uid, PHOTOS.partition, PHOTOS.runtime_id, [PHOTOS.pid], registering=[PHOTOS.pid])
 
-    assert limit_mib(bench, PHOTOS) == PUBLISHED_MIB - 60000
+    assert limit_mib(bench, PHOTOS) == LENDABLE_MIB - 60000
 
 
 async def test_limit_follows_the_poll_and_a_restart_stops_no_borrower(bench, server):
@@ -78,28 +77,43 @@ async def test_limit_follows_the_poll_and_a_restart_stops_no_borrower(bench, ser
     for container in CLAIMS:
         await start(bench, server, container)
     use(bench, 60000)
-    await until_limit_is(bench, PHOTOS, PUBLISHED_MIB - 60000)
+    await until_limit_is(bench, PHOTOS, LENDABLE_MIB - 60000)
 
     bench.dra.kill()
     await bench.start()
     use(bench, 20000)
 
-    await until_limit_is(bench, PHOTOS, PUBLISHED_MIB - 20000)
+    await until_limit_is(bench, PHOTOS, LENDABLE_MIB - 20000)
     assert (kill_file(bench, LLM).read_text(), server.events.of("Pod")) == ("", [])
 
 
-async def test_prepare_returns_only_after_the_borrower_has_exited(bench, server):
+async def test_share_is_reclaimed_when_its_process_registers_and_not_at_prepare(bench, server):
     await bench.start()
-    server.pods.put(PodManifest(name="two-workers-0", uid=LLM.pod_uid, containers=(Consumer(name=LLM.name),)).document())
     await start(bench, server, LLM)
     use(bench, 70000)
     (share,) = CLAIMS[PHOTOS].shares
     large = replace(CLAIMS[PHOTOS], annotations={}, shares=(replace(share, memory="40Gi"),))
-    server.claims.put(large.document())
+    await start(bench, server, PHOTOS, large)
+    await until_limit_is(bench, LLM, LENDABLE_MIB - 40960)
+    assert kill_file(bench, LLM).read_text() == ""
+    register = partial(bench.calls.register, large.uid, PHOTOS.partition, PHOTOS.runtime_id, PHOTOS.pid)
 
-    preparing = asyncio.create_task(bench.prepare(large))
+    assert (await register(), await register(), kill_file(bench, LLM).read_text()) == (True, True, "1")
     await server.until(lambda: [event["reason"] for event in server.events.of("Pod")] == ["VgpuBorrowerStopped"])
-    assert (kill_file(bench, LLM).read_text(), preparing.done()) == ("1", False)
     use(bench, 0)
 
-    assert len(await preparing) == 1
+    assert not await register()
+
+
+async def test_process_without_a_context_keeps_its_share_after_a_restart(bench, server):
+    await bench.start()
+    for container in CLAIMS:
+        await start(bench, server, container)
+    assert not await bench.calls.register(CLAIMS[PHOTOS].uid, PHOTOS.partition, PHOTOS.runtime_id, PHOTOS.pid)
+    bench.dra.kill()
+
+    use(bench, 81000)
+    await bench.start()
+
+    await server.until(lambda: [event["reason"] for event in server.events.of("Pod")] == ["VgpuBorrowerStopped"])
+    assert kill_file(bench, LLM).read_text() == "1"

@@ -30,9 +30,6 @@ rules:
   {{- if include "vgpu.has" (list . "eager-claims") }}
   - {apiGroups: [""], resources: [pods], verbs: [get]}
   {{- end }}
-  {{- if include "vgpu.has" (list . "borrowing") }}
-  - {apiGroups: [""], resources: [pods], verbs: [get]}
-  {{- end }}
   {{- if include "vgpu.has" (list . "startup-taint") }}
   - {apiGroups: [""], resources: [nodes], verbs: [patch]}
   {{- end }}

@@ -18,7 +18,6 @@ from vgpu_daemon.kernel import boottime
 from vgpu_daemon.run import StartFailed
 from vgpu_daemon.workers import Workers
 from vgpu_dra import config, debug
-from vgpu_dra.borrowing.admission import ShareAdmission
 from vgpu_dra.calls import Calls
 from vgpu_dra.claims.consumers import ClaimConsumers, PodSource
 from vgpu_dra.claims.lookup import ClaimLookup, ClaimSource
@@ -114,14 +113,13 @@ class App:
         # For kubelet.
         consumers = ClaimConsumers(pods, self._workers)
         lookup = ClaimLookup(source, self._peers.mode, consumers, plane, self._gpus, health=self._health.current)
-        admit = ShareAdmission(ledger=state.ledger, lender=self._lender, pods=pods, clock=boottime.boottime_s).admit
         dra = ClaimCallHandler(
             state.claims,
             lookup,
             self._calls,
-            after_removal=state.housekeeping.empty_trash_soon,
+            after_removal=self._claim_removed,
             on_new_claim=(lambda _: None) if plane is None else plane.wakeup.note_allocation,
-            admit=admit,
+            admit=self._lender.update_for_claim,
         )
         reports = HealthReports(self._health, self._gpus.inventory, pool=settings.node_name)
         self._left_open = InheritableSockets(settings.deposit)
@@ -211,6 +209,7 @@ class App:
         except StorageFailed as exc:
             raise StartFailed(f"cannot recover the claims tree: {exc}") from exc
         await self._workers.run(self._pool.recover)
+        await self._workers.run(state.registered.recover)
         await self._lender.recover()
         await self._workers.run(state.claims.reservations.recover)
         await self._workers.run(partial(state.claims.hardware.sharing.withdraw_orphaned_plans, self._settings.offer.owners))
@@ -281,6 +280,10 @@ class App:
                     self._limits.poll,
                 )
         return tasks
+
+    def _claim_removed(self) -> None:
+        self._state.housekeeping.empty_trash_soon()
+        self._lender.notice_release()
 
     def _finish_recovery(self) -> None:
         startup.finish_recovery(self._state.tree, boot_id=self._boot_id)

@@ -55,6 +55,7 @@ class Call:
     container: ContainerName | None = None
     caller: Caller | None = None
     partition: PartitionRef | None = None
+    lacks_memory: bool = False  # its PID is recorded, but a borrower still has memory of its share
 
 
 @dataclass(slots=True, eq=False, kw_only=True)
@@ -268,7 +269,11 @@ class Batches:
         callers = [member.caller.pid for member, _ in accepted]
         rejection: NotYet | Denied | None = None
         try:
-            await self._dra.record_pids(accept.partition, runtime_id=runtime_id, pids=accept.pids, registering=callers)
+            lacks_memory = await self._dra.register_pids(
+                accept.partition, runtime_id=runtime_id, pids=accept.pids, registering=callers
+            )
+            for member, _ in accepted:
+                member.call.lacks_memory = lacks_memory
         except (NotReady, Superseded) as exc:
             rejection = NotYet(reason=str(exc))
         except PermissionRefused as exc:

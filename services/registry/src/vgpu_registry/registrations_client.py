@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.grpc.status import MethodUnknown
-from vgpu_proto.registrations import BindPartitionResponse, RecordPidsResponse
+from vgpu_proto.registrations import BindPartitionResponse, RecordPidsRequest, RecordPidsResponse
 from vgpu_registry import wire
 from vgpu_registry.policy import BindRequest, Caller, PartitionRef
 from vgpu_state.errors import NotReady
@@ -37,9 +37,14 @@ class RegistrationsClient:
             VgpuError: dra-plugin rejected the call for another reason.
         """
         request = wire.record_pids_request(partition, runtime_id=runtime_id, pids=pids, registering=registering)
-        answer = await self._dra.call(_RECORD_PIDS, request, RecordPidsResponse, deadline_s=_DEADLINE_S)
-        self.max_processes = answer.max_processes or MAX_PIDS
-        return answer.changed is True
+        return (await self._record(request)).changed is True
+
+    async def register_pids(
+        self, partition: PartitionRef, *, runtime_id: RuntimeId, pids: Sequence[int], registering: Sequence[int]
+    ) -> bool:
+        """Does the same as `record_pids`, but returns whether a borrower still has memory of the container's shares."""
+        request = wire.record_pids_request(partition, runtime_id=runtime_id, pids=pids, registering=registering)
+        return (await self._record(request)).lacks_memory is True
 
     async def bind_partition(self, question: BindRequest, *, caller: Caller) -> PartitionRef:
         """Binds the partition of the register UUID to the caller's container, and returns that partition.
@@ -57,3 +62,8 @@ class RegistrationsClient:
         except MethodUnknown as exc:
             raise NotReady("this version of dra-plugin does not support register UUIDs") from exc
         return wire.parse_bound(answer)
+
+    async def _record(self, request: RecordPidsRequest) -> RecordPidsResponse:
+        answer = await self._dra.call(_RECORD_PIDS, request, RecordPidsResponse, deadline_s=_DEADLINE_S)
+        self.max_processes = answer.max_processes or MAX_PIDS
+        return answer

@@ -1,13 +1,15 @@
 """Serves RegisterContainerDevice, which the enforcement library's device-client calls when a process first uses the GPU.
 
 The client never retries, and any error terminates its process. So a call that cannot succeed yet is held until it can, or until
-its deadline. `policy` decides; `processes` and `batches` collect the facts.
+its deadline. A call whose share is borrowed is held until that memory is free, and succeeds in any case.
+`policy` decides; `processes` and `batches` collect the facts.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any, NoReturn
 
 import structlog
@@ -22,15 +24,16 @@ from vgpu_proto.registry import ContainerDeviceRequest, ContainerDeviceResponse
 from vgpu_registry import policy, wire
 from vgpu_registry.batches import Batches, Call
 from vgpu_registry.containers.processes import Processes
-from vgpu_registry.held_calls import FIRST_POLL_S, HOLD_S, LONGEST_POLL_S, RESPONSE_MARGIN_S, QueueFull
+from vgpu_registry.held_calls import FIRST_POLL_S, HOLD_S, LONGEST_POLL_S, MEMORY_MARGIN_S, RESPONSE_MARGIN_S, QueueFull
 from vgpu_registry.metrics import Metrics
 from vgpu_registry.policy import Accept, Caller, Denied, NotYet, ReportedIdentity
-from vgpu_state.errors import MalformedInput, NotReady, PermissionRefused, PreconditionFailed
+from vgpu_state.errors import MalformedInput, NotReady, PermissionRefused, PreconditionFailed, VgpuError
 
 _log = structlog.get_logger()
 
 ROUTE = "/registry.VDeviceRegistry/RegisterContainerDevice"
 HISTORY_SIZE = 200
+_LACKS_MEMORY = "the driver has not freed the memory that a borrower had of its share"
 
 
 class RegistryService:
@@ -115,17 +118,20 @@ class RegistryService:
         limit = asyncio.timeout(self._hold_s(remaining_s))
         self._metrics.held.inc()
         self._held[call] = limit
+        verdict: Accept | Denied | None = None
         try:
             async with limit:
                 verdict = await self._register(call, identity)
+                await self._await_memory(call, identity, until_s=(limit.when() or 0.0) - MEMORY_MARGIN_S)
         except TimeoutError as exc:
-            raise NotReady(call.reason) from exc
+            if not call.lacks_memory:
+                raise NotReady(call.reason) from exc
         finally:
             del self._held[call]
             self._metrics.held.dec()
         if isinstance(verdict, Denied):
             _deny(call, verdict)
-        call.reason = ""
+        call.reason = _LACKS_MEMORY if call.lacks_memory else ""
         return "ok"
 
     async def _register(self, call: Call, said: ReportedIdentity) -> Accept | Denied:
@@ -137,6 +143,16 @@ class RegistryService:
             return rejection
         call.container = said.container
         return await self._batches.join(call, caller=caller, said=said)
+
+    async def _await_memory(self, call: Call, said: ReportedIdentity, *, until_s: float) -> None:
+        """Repeats an accepted registration while its memory is not free. Nothing that happens meanwhile rejects the call."""
+        delays_s = backoff.delays_s(first_s=FIRST_POLL_S, longest_s=LONGEST_POLL_S)
+        with suppress(TimeoutError, VgpuError):
+            async with asyncio.timeout_at(until_s):
+                while call.lacks_memory and call.caller is not None:
+                    call.reason = _LACKS_MEMORY
+                    await asyncio.sleep(next(delays_s))
+                    await self._batches.join(call, caller=call.caller, said=said)
 
     async def _find_caller(self, call: Call) -> Caller | Denied:
         for delay_s in backoff.delays_s(first_s=FIRST_POLL_S, longest_s=LONGEST_POLL_S):

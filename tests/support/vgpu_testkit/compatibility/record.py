@@ -11,7 +11,7 @@ from pathlib import Path
 from vgpu_testkit.compatibility import commits, scenarios, snapshots
 from vgpu_testkit.dra.bench import DraBench, make_bench, make_kubelet
 
-_STATE = ("claims/**/*", "health.json", "ratios.json", "device-kinds.json", "reserved-memory.json", "boot-id")
+_STATE = ("claims/**/*", "*.json", "boot-id")
 
 
 def main() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import shutil
 import uuid
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -128,6 +129,15 @@ class OverrunNode:
         """The tenant has one process on the GPU for each amount, up to four."""
         others = {pid: used for pid, used in (self.mib_by_pid.get(gpu) or {}).items() if not 0 <= pid - tenant.pid < 4}
         self.mib_by_pid[gpu] = others | dict(enumerate(mib, start=tenant.pid))
+
+    def exit_process(self, pid: int, *, is_reaped: bool = True) -> None:
+        """The process exits, whether or not NVML still lists it. On cgroup v1, a zombie is in the root cgroup."""
+        process = self.tree.proc / str(pid)
+        if is_reaped:
+            shutil.rmtree(process, ignore_errors=True)
+        else:
+            (process / "stat").write_text((process / "stat").read_text().replace(") S ", ") Z "))
+            (process / "cgroup").write_text("4:memory:/\n")
 
     def end(self, tenant: Tenant) -> None:
         """The container exits."""

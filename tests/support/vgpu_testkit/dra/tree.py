@@ -170,6 +170,7 @@ class DraTree:
             process = self.proc / str(pid)
             process.mkdir(exist_ok=True)
             (process / "cgroup").write_text(f"0::{path}\n")
+            (process / "stat").write_text(f"{pid} (main) S {'0 ' * 18}1000 0\n")
             (process / "mountinfo").write_text(self.mount_table(mounts))
 
     def end_container(self, runtime_id: RuntimeId, pod: PodRef) -> None:

@@ -58,6 +58,7 @@ class DraStandIn(RegistrationsBase):
     rejection: GRPCError | None = None
     busy_with: Collection[ClaimUid] = ()
     looks_itself: bool = True
+    lacks_memory: bool = False
     gpu_users: Collection[int] = ()
     own_pids: Mapping[int, int] = field(default_factory=dict)
 
@@ -80,7 +81,7 @@ class DraStandIn(RegistrationsBase):
             raise Superseded(f"container {request.runtime_id} does not hold {uid}/{name}")
         changed = self._write(self._listed(holder, request), self.node.layout.pids(uid, name))
         room = pid_list.max_processes(has_own_pids=bool(self.own_pids)) if self.looks_itself else 0
-        return RecordPidsResponse(changed=changed, max_processes=room)
+        return RecordPidsResponse(changed=changed, max_processes=room, lacks_memory=self.lacks_memory)
 
     async def bind_partition(self, bind_partition_request: BindPartitionRequest) -> BindPartitionResponse:
         self.binds.append(bind_partition_request)

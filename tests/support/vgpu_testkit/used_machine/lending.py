@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
+from itertools import count
 from pathlib import Path
 from typing import Any
 
-from vgpu_dra.borrowing.admission import ShareAdmission
 from vgpu_dra.borrowing.lender import Lender
 from vgpu_dra.borrowing.loans import GpuLoans
 from vgpu_dra.borrowing.reporter import LoanReporter
 from vgpu_dra.overruns.kill import check_killable
 from vgpu_dra.overruns.sampler import Sampler
+from vgpu_dra.partitions.registered import RegisteredProcesses
 from vgpu_dra.rules import Ratios
 from vgpu_gpus.use import GpuMemory, ProcessUsage
 from vgpu_simulator.node.manifests import Manifest, Share
@@ -33,14 +34,14 @@ def claim(name: str, memory: str, maximum: str | None = None, *, gpus: tuple[int
 
 
 class BorrowingNode(OverrunNode):
-    """Each GPU has 7786 MiB, of which the ratio 88 publishes 6851. `terminating` are the names of pods that are being deleted."""
+    """Each GPU has 7786 MiB, of which the ratio 88 publishes 6851."""
 
     def __init__(self, tree: DraTree, **rules: Any) -> None:
         assert tree.inventory is not None
         sizes = {"memory_bytes": RTX_2070.memory_bytes, "reserved_bytes": RTX_2070.reserved_bytes}
         tree.inventory = replace(tree.inventory, gpus=tuple(replace(gpu, **sizes) for gpu in tree.inventory.gpus))
         self.rules = {"ratios": Ratios(memory_percent=88), "lends_memory": True} | rules
-        self.terminating: set[str] = set()
+        self._ticks = count(2000)
         self.unattributed_mib = 0
         self.reads = 0
         super().__init__(tree)
@@ -59,18 +60,15 @@ class BorrowingNode(OverrunNode):
             reporter=LoanReporter(self.events, self.metrics, self._clock),
             clock=self._clock,
         )
-        self.admission = ShareAdmission(ledger=tree.ledger, lender=self.lender, pods=self, clock=self._clock)
+        self.registered = RegisteredProcesses(Path(tree.agent.root), tree.ledger, tree.procfs)
 
     async def restart(self, *, boot_id: str = BOOT_ID, **rules: Any) -> None:
         """dra-plugin starts again, with these changes of its rules."""
         self.rules |= rules
         self.tree.restart(boot_id=boot_id)
         self.begin()
+        self.registered.recover()
         await self.lender.recover()
-
-    async def fetch_pod(self, pod: PodRef) -> dict[str, Any]:
-        deletion = {"deletionTimestamp": "2027-01-03T08:00:00Z"} if pod.name in self.terminating else {}
-        return {"metadata": {"uid": pod.uid, **deletion}, "status": {"phase": "Running"}}
 
     def read_memory(self, gpu: str) -> GpuMemory:
         self.reads += 1
@@ -78,9 +76,9 @@ class BorrowingNode(OverrunNode):
         return replace(memory, used_bytes=(memory.used_bytes or 0) + self.unattributed_mib * MIB)
 
     async def run(self, name: str, memory: str, maximum: str | None = None, **where: Any) -> Tenant:
-        """Starts a pod whose memory is free, and polls."""
+        """Starts a pod that has no CUDA process yet, and polls."""
         record = self.prepare(claim(name, memory, maximum, **where))
-        await self.admission.admit(record)
+        await self.lender.update_for_claim(record)
         return await self.run_container(record)
 
     async def run_container(self, record: ClaimRecord, pod: PodRef | None = None) -> Tenant:
@@ -89,10 +87,20 @@ class BorrowingNode(OverrunNode):
         await self.poll()
         return tenant
 
+    async def start_process(self, tenant: Tenant, index: int = 0) -> bool:
+        """A new process, with the PID of this index in `use`, registers. Returns whether it has to wait for memory."""
+        pid = tenant.pid + index
+        process = self.tree.proc / str(pid)
+        process.mkdir(exist_ok=True)
+        (process / "cgroup").write_text(f"0::/kubepods/burstable/pod{tenant.pod.uid}/{tenant.runtime_id}\n")
+        (process / "stat").write_text(f"{pid} (main) S {'0 ' * 18}{next(self._ticks)} 0\n")
+        self.registered.add(tenant.runtime_id, [pid])
+        return await self.lender.update_for(tenant.runtime_id)
+
     async def rejection(self, record: ClaimRecord) -> str | None:
         """Returns why Prepare cannot succeed yet, or None if it does. The lender then polls, as when it is woken."""
         try:
-            await self.admission.admit(record)
+            await self.lender.update_for_claim(record)
         except NotReady as exc:
             return str(exc)
         finally:
@@ -108,6 +116,8 @@ class BorrowingNode(OverrunNode):
     def end(self, tenant: Tenant) -> None:
         self.kill_file(tenant).unlink(missing_ok=True)
         super().end(tenant)
+        for pid in range(tenant.pid, tenant.pid + 4):
+            self.exit_process(pid)
 
     def delete(self, tenant: Tenant) -> None:
         """The container exits, and kubelet unprepares its claim."""
@@ -143,7 +153,8 @@ class BorrowingNode(OverrunNode):
             ledger=tree.ledger,
             node=tree.node,
             limits=tree.partitions.limits,
-            sampler=Sampler(self.read_memory, tree.procfs),
+            sampler=Sampler(self.read_memory, tree.procfs, self.registered.container_of),
+            has_registered=self.registered.is_running_in,
             check_stoppable=partial(check_killable, tree.procfs, component="borrowing"),
         )
 

@@ -116,13 +116,5 @@ class UsedMachine:
 
 
 TWO_CARDS = UsedMachine(gpus=(RTX_2070, GTX_1660))
-# The card publishes 6851 MiB, of which the shares leave 4803 to lend.
-TAKING_TURNS = UsedMachine(
-    workloads=(
-        Workload(name="llm", share_mib=512, max_mib=6144, used_mib=300, has_volume=False),
-        Workload(name="photos", share_mib=512, max_mib=6144, used_mib=300, has_volume=False),
-        Workload(name="media", share_mib=1024, used_mib=300, has_volume=False),
-    ),
-    memory_percent=88,
-    has_borrowing=True,
-)
+# For the one-node page's examples, with room for an upgrade. The card publishes 6851 MiB.
+TAKING_TURNS = UsedMachine(workloads=(), memory_percent=88, has_borrowing=True, unrequested_mib=4096, unrequested_millicores=1000)

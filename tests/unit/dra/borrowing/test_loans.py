@@ -48,14 +48,48 @@ async def test_usage_above_the_maximum_is_an_overrun(scene):
     assert scene.events.recorded == [("greedy", "VgpuMemoryOverrun", Mentions("4096 MiB", "its limit of 2048 MiB"))]
 
 
-@pytest.mark.parametrize(("desktop_mib", "unattributed_mib", "limit_mib"), [(935, 0, 5315), (1935, 0, 4315), (900, 535, 4815)])
-async def test_foreign_memory_beyond_what_is_held_back_is_not_lent(scene, llm, media, desktop_mib, unattributed_mib, limit_mib):
+@pytest.mark.parametrize(("desktop_mib", "limit_mib"), [(551, 5315), (600, 5266), (1935, 3931)])
+async def test_room_for_a_context_comes_first_from_what_the_desktop_leaves(scene, llm, media, desktop_mib, limit_mib):
     scene.hold(desktop_mib)
-    scene.unattributed_mib = unattributed_mib
 
     await scene.poll()
 
     assert scene.limit(llm) == limit_mib
+
+
+async def test_room_for_a_context_is_not_lent_without_a_reserve(node):
+    scene = BorrowingNode(node, ratios=Ratios())
+
+    assert scene.limit(await scene.run("llm", "512Mi", "8Gi")) == 7402
+
+
+async def test_memory_of_no_process_lowers_no_limit_but_keeps_it_from_rising(scene, llm, photos, media):
+    scene.use(llm, 3000)
+    await scene.poll()
+    limits = []
+
+    for llm_mib, unattributed_mib in ((3000, 4096), (300, 4096), (300, 1551), (300, 0)):
+        scene.use(llm, llm_mib)
+        scene.unattributed_mib = unattributed_mib
+        await scene.poll()
+        limits.append((scene.limit(llm), scene.limit(photos)))
+
+    assert limits == [(5315, 2827), (5315, 2827), (5315, 4315), (5315, 5315)]
+
+
+@pytest.mark.parametrize("is_reaped", [True, False], ids=["gone", "zombie"])
+@pytest.mark.parametrize("is_seen", [True, False], ids=["seen alive", "known from its registration"])
+async def test_dead_pid_keeps_its_container(scene, llm, media, is_reaped, is_seen):
+    scene.hold(551)
+    if not is_seen:
+        await scene.start_process(media)
+    scene.use(media, 1024)
+    await (scene.poll() if is_seen else scene.restart())
+
+    scene.exit_process(media.pid, is_reaped=is_reaped)
+    (account,) = await scene.lender.poll()
+
+    assert (account.share_of(media.runtime_id).used_bytes, scene.limit(llm)) == (GIB, 5315)
 
 
 async def test_overrun_of_a_neighbor_is_not_lent(scene, llm, media):
@@ -254,15 +288,55 @@ async def test_limit_in_the_kernel_stays_at_the_maximum(tmp_path, monkeypatch):
     scene.hold(4000)
     await scene.poll()
 
-    assert (scene.limit(llm), kernel.limits(f"/kubepods/burstable/pod{pod.uid}/{llm.runtime_id}")) == (3786, {region: 6 * GIB})
+    assert (scene.limit(llm), kernel.limits(f"/kubepods/burstable/pod{pod.uid}/{llm.runtime_id}")) == (3402, {region: 6 * GIB})
 
 
-async def test_freed_memory_is_lent_within_one_poll_and_idle_borrowers_cause_few_queries(scene, llm, photos, media, virtual_time):
+@pytest.fixture
+def advance(scene, virtual_time):
     async def advance(seconds):
         for _ in range(seconds):
             scene.tree.now_s += 1
             await virtual_time.advance(1)
 
+    return advance
+
+
+@pytest.mark.parametrize("has_context", [True, False])
+@pytest.mark.parametrize("freeing_s", [0, 3])
+async def test_running_borrower_has_freed_memory_within_a_second(scene, llm, photos, media, advance, has_context, freeing_s):
+    scene.use(llm, 5120)
+    if has_context:
+        scene.use(photos, 300)
+    else:
+        await scene.start_process(photos)
+    async with run.background_tasks({"overruns": scene.watch.serve(), "loans": scene.lender.serve()}):
+        await advance(31)
+        assert scene.limit(photos) == 707
+
+        scene.use(llm)
+        scene.unattributed_mib = 5120
+        await advance(freeing_s)
+        scene.unattributed_mib = 0
+        await advance(1)
+        assert scene.limit(photos) == 5315
+
+        await advance(20)
+        scene.reads = 0
+        await advance(60)
+        assert scene.reads == 12 + 1
+
+
+async def test_loan_beside_a_borrower_without_a_process_causes_few_queries(scene, llm, photos, media, advance):
+    scene.use(llm, 5120)
+    async with run.background_tasks({"overruns": scene.watch.serve(), "loans": scene.lender.serve()}):
+        await advance(31)
+        scene.reads = 0
+        await advance(60)
+
+    assert scene.reads == 12 + 1
+
+
+async def test_freed_memory_is_lent_within_one_poll_and_idle_borrowers_cause_few_queries(scene, llm, photos, media, advance):
     scene.use(llm, 5120)
     async with run.background_tasks({"overruns": scene.watch.serve(), "loans": scene.lender.serve()}):
         await advance(31)
@@ -270,7 +344,7 @@ async def test_freed_memory_is_lent_within_one_poll_and_idle_borrowers_cause_few
         scene.use(llm, 300)
         scene.unattributed_mib = 4820  # until the driver has freed it
         await advance(20)
-        assert scene.limit(photos) == 1430
+        assert scene.limit(photos) == 1046
         scene.unattributed_mib = 0
         await advance(5)
         assert scene.limit(photos) == 5315

@@ -86,6 +86,23 @@ async def test_lower_ratio_ends_no_finding_while_an_earlier_share_lacks_memory(s
     assert (scene.told, scene.memory()) == ([("web", "Warning", WARNING)], {"true": 70000})
 
 
+async def test_dead_pid_of_a_share_is_not_foreign_until_another_process_has_its_number(scene):
+    web = scene.start("web", "70Gi")
+    scene.use(web, 60000)
+    await scene.poll()
+
+    scene.exit_process(web.pid)
+    scene.use(web, 60002)
+    await scene.poll(5)
+    assert (scene.told, scene.memory()) == ([], {})
+
+    (scene.tree.proc / str(web.pid)).mkdir()
+    (scene.tree.proc / f"{web.pid}/stat").write_text(f"{web.pid} (Xorg) S")
+    scene.use(web, 50000)
+    await scene.poll(5)
+    assert scene.memory() == {"true": 50000}
+
+
 async def test_overrun_and_managed_memory_of_a_share_are_not_foreign_but_an_earlier_leak_is(scene):
     scene.unattributed_mib = 3000
     await scene.poll(5)

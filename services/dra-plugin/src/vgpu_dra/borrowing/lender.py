@@ -1,10 +1,10 @@
-"""Decides when the loans of the node's GPUs are updated, and stops the borrowers whose memory a share needs."""
+"""Decides when the loans of the node's GPUs are updated, and stops the borrowers whose memory a running program needs."""
 
 from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -15,24 +15,24 @@ from vgpu_dra.borrowing.loans import GpuLoans
 from vgpu_dra.borrowing.peak_file import PeakFile
 from vgpu_dra.borrowing.policy import accounts, rule
 from vgpu_dra.borrowing.policy.accounts import Account
-from vgpu_dra.borrowing.policy.peaks import ReservationPeaks
+from vgpu_dra.borrowing.policy.peaks import ReservationPeaks, Successions
 from vgpu_dra.borrowing.reporter import LoanReporter
-from vgpu_dra.overruns.policy.shares import GpuUsage, ShareUsage
+from vgpu_dra.overruns.policy.shares import GpuUsage, shared_gpus
 from vgpu_dra.overruns.sampler import gpus_to_sample
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.inventory import Gpu
+from vgpu_state import driver
 from vgpu_state.claims import Binding, ClaimRecord
-from vgpu_state.errors import PreconditionFailed
-from vgpu_state.ids import ClaimUid, GpuUuid, RuntimeId
-from vgpu_state.objects.borrowing import StopCause
+from vgpu_state.errors import NotReady, PreconditionFailed
+from vgpu_state.ids import GpuUuid, RuntimeId
+from vgpu_state.objects import borrowing
 
 SLOW_POLL_S = 60.0  # only for what expires: the poll for overruns reports each change of usage
-FAST_POLL_S = 1.0  # narrows the time in which two borrowers can take the same memory
-ACTIVE_S = 10.0  # how long polls are fast after a start, a registration or a change of usage
+FAST_POLL_S = 1.0  # passes freed memory on, and narrows the time in which two borrowers can take the same memory
+ACTIVE_S = 10.0  # how long polls stay fast after a start, a registration, a change of usage or the end of a loan
 REGISTRATION_S = 2.0  # half of registry's deadline for the call
 FREEING_S = 30.0  # the driver frees the memory of a process some time after its exit
-_RECLAIM_S = 3.0  # a stop this soon after a new share lacked memory is for that share
 
 
 class Lender:
@@ -62,8 +62,7 @@ class Lender:
         self._workers = Workers()  # its own, so that a slow NVML delays no claim of another GPU
         self._loans: dict[GpuUuid, GpuLoans] = {}
         self._peaks = ReservationPeaks({})
-        self._admitted: set[ClaimUid] = set()
-        self._reclaimed_s: dict[GpuUuid, float] = {}
+        self._successions = Successions()
         self._stopped: set[RuntimeId] = set()
         self._stopped_s: dict[GpuUuid, float] = {}
         self._polled: list[GpuUsage | int] = []
@@ -75,9 +74,8 @@ class Lender:
         return self._node.rules.lends_memory
 
     async def recover(self) -> None:
-        """Takes over the claims and reservations of the previous process. Call it before serving."""
+        """Takes over the reservations of the previous process. Call it before serving."""
         if self.is_enabled:
-            self._admitted = {uid for uid, record in self._ledger.records.items() if not record.is_stale}
             self._peaks = ReservationPeaks(await self._workers.run(self._peak_file.read))
 
     async def serve(self) -> None:
@@ -92,6 +90,8 @@ class Lender:
             await self._note_reservations()
         gpus = self.gpus_with_maximum(list(self._ledger.records.values()))
         polled = await asyncio.gather(*map(self._poll_gpu, gpus))
+        if any(account.can_hand_over for account in polled):
+            self._active_s = self._clock()
         self._stopped = {runtime_id for runtime_id in self._stopped if self._ledger.find(runtime_id) is not None}
         self._reporter.report_limited(polled)
         return polled
@@ -107,30 +107,40 @@ class Lender:
 
     def notice_start(self, runtime_id: RuntimeId) -> None:
         """Gives a container that has just started its loan, without waiting for it."""
-        if self._gpus_of_borrower(runtime_id):
+        if self.gpus_with_maximum(self._claims_of(runtime_id)):
             self._notice_activity()
 
-    async def update_for(self, runtime_id: RuntimeId) -> None:
-        """Updates the limits of a borrower whose new process is about to read them. It does not wait for a slow NVML."""
-        if self.is_enabled and (gpus := self._gpus_of_borrower(runtime_id)):
+    def notice_release(self) -> None:
+        """Updates the loans soon, because a claim was unprepared."""
+        if self.is_enabled:
+            self._is_due.set()
+
+    async def update_for(self, runtime_id: RuntimeId) -> bool:
+        """Updates the limits, and reclaims the shares, of a container in which a process has registered.
+
+        Returns whether their memory is not free yet. It does not wait for a slow NVML.
+        """
+        lacks_memory = False
+        if gpus := self._lending_gpus(self._claims_of(runtime_id)):
             with suppress(TimeoutError):
                 async with asyncio.timeout(REGISTRATION_S):
-                    await asyncio.gather(*map(self.update, gpus))
+                    lacks_memory = await self._reclaim(gpus)
             self._notice_activity()
+        return lacks_memory
 
-    async def update(self, gpu: Gpu, *, arriving: Collection[ClaimUid] = ()) -> Account:
-        """Updates the limits on one GPU. In the result, the shares of the `arriving` claims count as reserved."""
-        if gpu.uuid not in self._loans:
-            self._loans[gpu.uuid] = self._make_loans()
-        peak_bytes = self._peaks.by_gpu().get(gpu.uuid, 0)
-        update = partial(self._loans[gpu.uuid].update, gpu, admitted={*self._admitted, *arriving}, peak_bytes=peak_bytes)
-        return await self._workers.run(update, queues=(gpu.uuid,))
+    async def update_for_claim(self, record: ClaimRecord) -> None:
+        """Ends the lending of a prepared claim's memory. Reclaims it at once only if no registration will announce its use.
 
-    def admit(self, record: ClaimRecord, *, reclaims: Collection[GpuUuid]) -> None:
-        """Lets the claim's shares stop borrowers from now on. `reclaims` are the GPUs on which their memory is lent."""
-        self._admitted.add(record.claim.uid)
-        self._reclaimed_s |= dict.fromkeys(reclaims, self._clock())
+        Raises:
+            NotReady: the memory is not free yet. Call it again.
+        """
+        # A claim with bindings is running, and kubelet prepares it again after its restart.
+        if not self.is_enabled or self._ledger.bindings(record.claim.uid):
+            return
         self._is_due.set()
+        is_announced = record.extension is None and accounts.registers(record)
+        if not is_announced and await self._reclaim(self._lending_gpus([record])):
+            raise NotReady(f"claim {record.claim} waits for the return of borrowed GPU memory; see {borrowing.PAGE}")
 
     def is_freeing(self, gpu_uuid: GpuUuid) -> bool:
         """Returns whether the driver may still hold the memory of a stopped borrower."""
@@ -140,9 +150,15 @@ class Lender:
         """Returns the GPUs on which one of these claims has a maximum."""
         return gpus_to_sample(self._node, (record for record in records if record.max_memory_bytes))
 
-    def _gpus_of_borrower(self, runtime_id: RuntimeId) -> list[Gpu]:
+    def _claims_of(self, runtime_id: RuntimeId) -> list[ClaimRecord]:
+        """Returns the container's claims, with their extensions, which may have attached further GPUs."""
         held = self._ledger.find(runtime_id)
-        return [] if held is None else self.gpus_with_maximum(self._ledger.records_of(held.claims))
+        return [] if held is None else [*self._ledger.records_of(held.claims), *self._ledger.extensions_of(held.uid)]
+
+    def _lending_gpus(self, records: Iterable[ClaimRecord]) -> list[Gpu]:
+        """Returns the GPUs of these claims on which any claim may borrow."""
+        own = shared_gpus(records) if self.is_enabled else set()
+        return [gpu for gpu in self.gpus_with_maximum(self._ledger.records_on(own)) if gpu.uuid in own]
 
     def _notice_activity(self) -> None:
         self._active_s = self._clock()
@@ -155,34 +171,50 @@ class Lender:
         return SLOW_POLL_S if polled or self._peaks.is_holding else None
 
     async def _note_reservations(self) -> None:
-        self._admitted.intersection_update(list(self._ledger.records))
+        """Omits the self-test's shares, because no successor will need them."""
         records = list(self._ledger.records.values())
-        stale = [record for record in records if record.is_stale]
-        in_force = accounts.records_in_force(records, self._admitted)
-        self._peaks.note(accounts.reserved_bytes([*stale, *in_force]), now_s=self._clock())
+        lasting = [record for record in records if not record.claim.name.startswith(driver.SELFTEST_PREFIX)]
+        self._peaks.forget(accounts.reserved_bytes(self._successions.take_replaced(lasting, now_s=self._clock())))
+        self._peaks.note(accounts.reserved_bytes(lasting), now_s=self._clock())
         await self._workers.run(partial(self._peak_file.write, self._peaks.by_gpu()))
 
+    async def _reclaim(self, gpus: Sequence[Gpu]) -> bool:
+        """Returns whether a share in use still lacks borrowed memory. A stop completes even if the caller is cancelled."""
+        polled = await asyncio.shield(asyncio.gather(*map(self._poll_gpu, gpus)))
+        return any(map(self._awaits_return, polled))
+
+    def _awaits_return(self, account: Account) -> bool:
+        is_unfreed = self.is_freeing(account.usage.gpu.uuid) and not rule.can_allocate_shares(account.state)
+        return is_unfreed or bool(rule.plan_stops(account.state))
+
     async def _poll_gpu(self, gpu: Gpu) -> Account:
-        account = await self.update(gpu)
-        if rule.plan_stops(account.state.without(self._stopped)):
+        account = await self._update(gpu)
+        if rule.plan_stops(account.state.after_exit(self._stopped)):
             # A process that exits during a sample counts as one without a share, so a second sample must agree.
-            account = await self.update(gpu)
-            for borrower in rule.plan_stops(account.state.without(self._stopped)):
-                await self._stop(account.share_of(borrower.runtime_id), gpu.uuid)
+            account = await self._update(gpu)
+            stops = rule.plan_stops(account.state.after_exit(self._stopped))
+            self._stopped.update(borrower.runtime_id for borrower in stops)
+            for borrower in stops:
+                await self._stop(borrower.runtime_id, account)
         return account
 
-    async def _stop(self, share: ShareUsage, gpu_uuid: GpuUuid) -> None:
-        binding = share.binding
-        if binding is None or binding.runtime_id in self._stopped:  # another of its GPUs needed memory too
+    async def _update(self, gpu: Gpu) -> Account:
+        if gpu.uuid not in self._loans:
+            self._loans[gpu.uuid] = self._make_loans()
+        update = partial(self._loans[gpu.uuid].refresh, gpu, peak_bytes=self._peaks.by_gpu().get(gpu.uuid, 0))
+        return await self._workers.run(update, queues=(gpu.uuid,))
+
+    async def _stop(self, runtime_id: RuntimeId, account: Account) -> None:
+        share, gpu_uuid = account.share_of(runtime_id), account.usage.gpu.uuid
+        if share.binding is None:
             return
-        is_reclaimed = self._clock() - self._reclaimed_s.get(gpu_uuid, -math.inf) < _RECLAIM_S
-        self._stopped.add(binding.runtime_id)
         self._stopped_s[gpu_uuid] = self._clock()
         try:
-            was_running = await self._workers.run(partial(self._kill, binding))
+            was_running = await self._workers.run(partial(self._kill, share.binding))
         except PreconditionFailed as exc:
-            self._stopped.discard(binding.runtime_id)
+            self._stopped.discard(runtime_id)
             self._reporter.report_failed_stop(share, gpu_uuid, exc)
             return
         if was_running:
-            self._reporter.report_stop(share, gpu_uuid, StopCause.NEW_SHARE if is_reclaimed else StopCause.CONTENTION)
+            cause = borrowing.describe_shortage(free_bytes=account.free_bytes, needed_bytes=account.needed_bytes)
+            self._reporter.report_stop(share, gpu_uuid, cause)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 import structlog
@@ -11,7 +11,7 @@ from vgpu_daemon.faults import Faults
 from vgpu_dra.borrowing.policy import accounts, rule
 from vgpu_dra.borrowing.policy.accounts import Account
 from vgpu_dra.borrowing.policy.rule import Borrower
-from vgpu_dra.overruns.policy.shares import Sample, ShareUsage
+from vgpu_dra.overruns.policy.shares import GpuUsage, NodeClaims, Sample, ShareUsage
 from vgpu_dra.overruns.sampler import LimitsCache, Sampler
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.partitions.resize.live_limits import LiveLimits
@@ -20,7 +20,7 @@ from vgpu_gpus.inventory import Gpu
 from vgpu_gpus.use import GpuMemory
 from vgpu_state.claims import Binding, HolderState
 from vgpu_state.errors import NotReady, PreconditionFailed, VgpuError
-from vgpu_state.ids import ClaimUid, RuntimeId
+from vgpu_state.ids import RuntimeId
 
 _log = structlog.get_logger()
 
@@ -29,7 +29,8 @@ _log = structlog.get_logger()
 class GpuLoans:
     """The loans on one GPU. Its methods block, and one thread at a time may call them.
 
-    `check_stoppable` raises PreconditionFailed for a container that could not be stopped.
+    `check_stoppable` raises PreconditionFailed for a container that could not be stopped. `has_registered` returns whether a
+    container has a running process that has registered.
     """
 
     ledger: Ledger
@@ -37,15 +38,16 @@ class GpuLoans:
     limits: LiveLimits
     sampler: Sampler
     check_stoppable: Callable[[Binding], None]
+    has_registered: Callable[[RuntimeId], bool] = lambda _: True
     _unwritable: Faults[RuntimeId] = field(default_factory=Faults)
     _shares: LimitsCache = field(init=False)
 
     def __post_init__(self) -> None:
         self._shares = LimitsCache(self.ledger, self.node)
 
-    def update(self, gpu: Gpu, *, admitted: Collection[ClaimUid], peak_bytes: int) -> Account:
+    def refresh(self, gpu: Gpu, *, peak_bytes: int) -> Account:
         """Gives each borrower its limit. Returns a measurement that was taken after any limit was lowered."""
-        account = self._measure(gpu, admitted=admitted, peak_bytes=peak_bytes)
+        account = self._measure(gpu, peak_bytes=peak_bytes)
         planned = rule.plan_limits(account.state)
         changes = {borrower: planned[borrower.runtime_id] - borrower.limit_bytes for borrower in account.state.borrowers}
         loans = {share.binding.runtime_id: 0 for share, _ in account.limited if share.binding and share.maximum.usable_bytes}
@@ -53,12 +55,12 @@ class GpuLoans:
             loans[borrower.runtime_id] = planned[borrower.runtime_id] - borrower.share_bytes
         self._write(gpu, loans)
         if any(change < 0 for change in changes.values()):  # an allocation may have passed the old limit meanwhile
-            return self._measure(gpu, admitted=admitted, peak_bytes=peak_bytes)
+            return self._measure(gpu, peak_bytes=peak_bytes)
         return account
 
-    def _measure(self, gpu: Gpu, *, admitted: Collection[ClaimUid], peak_bytes: int) -> Account:
+    def _measure(self, gpu: Gpu, *, peak_bytes: int) -> Account:
         try:
-            sample = self.sampler.sample(gpu)
+            sample = self.sampler.without_exited_containers(self.sampler.sample(gpu))
             is_sampled = True
         except NotReady:  # the poll for overruns logs it
             sample = Sample(gpu=gpu, memory=GpuMemory(used_bytes=None, bytes_by_pid={}), containers={})
@@ -71,8 +73,15 @@ class GpuLoans:
                 limited.append((share, obstacle))
             elif share.binding is not None and share.binding.is_started:
                 borrowers.append(self._borrower(gpu, share, share.binding, used_bytes=share.used_bytes if is_sampled else None))
-        state = accounts.gpu_state(usage, shares.claims, borrowers, admitted=admitted, peak_bytes=peak_bytes)
-        return Account(usage=usage, state=state, limited=tuple(limited))
+        active = self._active_containers(usage, shares.claims)
+        state = accounts.memory_state(usage, shares.claims, borrowers, active=active, peak_bytes=peak_bytes)
+        return Account(usage=usage, state=state, limited=tuple(limited), active=active)
+
+    def _active_containers(self, usage: GpuUsage, claims: NodeClaims) -> frozenset[RuntimeId]:
+        with_memory = {share.binding.runtime_id for share in usage.shares if share.binding and share.used_bytes != 0}
+        pods = {share.pod for share in usage.shares}
+        others = {binding.runtime_id for binding in claims.bindings.values() if binding.pod in pods} - with_memory
+        return frozenset(with_memory.union(filter(self.has_registered, others)))
 
     def _obstacle(self, share: ShareUsage) -> str:
         if share.maximum.obstacle or share.binding is None or not share.binding.is_started:

@@ -16,7 +16,6 @@ from vgpu_state.claims import PodRef
 from vgpu_state.errors import VgpuError
 from vgpu_state.ids import GpuUuid
 from vgpu_state.objects import borrowing
-from vgpu_state.objects.borrowing import StopCause
 
 _log = structlog.get_logger()
 
@@ -50,7 +49,7 @@ class LoanReporter:
                     self._recorder.pod(share.pod, Reason.BORROWING_UNAVAILABLE, message)
                     _log.warning("borrowing unavailable", reason=cause, **share.log_keys(account.usage.gpu.uuid))
 
-    def report_stop(self, share: ShareUsage, gpu_uuid: GpuUuid, cause: StopCause) -> None:
+    def report_stop(self, share: ShareUsage, gpu_uuid: GpuUuid, cause: str) -> None:
         message = borrowing.stopped_message(
             share.container, gpu_uuid=gpu_uuid, used_bytes=share.used_bytes or 0, share_bytes=share.share_bytes, cause=cause
         )

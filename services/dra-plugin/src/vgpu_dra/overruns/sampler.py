@@ -2,11 +2,15 @@
 
 Processes are attributed by cgroup. That needs no help from the enforcement library, and a partition's PID list also has
 namespace-local PIDs, which can collide with host PIDs.
+
+NVML lists a process that has exited until its last descriptor closes, as when its forked worker lives on. Such a PID keeps its
+container. Source: NVIDIA's open kernel modules 595, gpuGetProcWithObject.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 
 from vgpu_daemon.kernel.cgroup import ContainerCgroup
 from vgpu_daemon.kernel.procfs import Procfs
@@ -21,11 +25,20 @@ from vgpu_state.ids import GpuUuid
 
 
 class Sampler:
-    """Samples one GPU at a time. `read_memory` takes a GPU's UUID, may block for seconds, and raises NotReady."""
+    """Samples one GPU at a time. `read_memory` takes a GPU's UUID, may block for seconds, and raises NotReady.
 
-    def __init__(self, read_memory: Callable[[str], GpuMemory], procfs: Procfs) -> None:
+    `registered_in` returns the container of a PID that has exited before any sample of this process, if that is known.
+    """
+
+    def __init__(
+        self,
+        read_memory: Callable[[str], GpuMemory],
+        procfs: Procfs,
+        registered_in: Callable[[int], ContainerCgroup | None] = lambda _: None,
+    ) -> None:
         self._read_memory = read_memory
         self._procfs = procfs
+        self._registered_in = registered_in
         self._last: dict[GpuUuid, Mapping[int, ContainerCgroup]] = {}
 
     def sample(self, gpu: Gpu, *, trusted: Sample | None = None) -> Sample:
@@ -38,20 +51,39 @@ class Sampler:
         Raises:
             NotReady: NVML failed or timed out.
         """
-        before = self._last.pop(gpu.uuid, {})
+        before = self._last.get(gpu.uuid, {})
         memory = self._read_memory(gpu.uuid)
         unchanged = {} if trusted is None else _unchanged(trusted, memory)
-        after = unchanged | self._locate(memory.bytes_by_pid.keys() - unchanged.keys())
+        after = unchanged | self._locate(memory.bytes_by_pid.keys() - unchanged.keys(), before)
         if not after.items() <= before.items():
             before, memory = after, self._read_memory(gpu.uuid)
-            after = self._locate(memory.bytes_by_pid)
+            after = self._locate(memory.bytes_by_pid, before)
         self._last[gpu.uuid] = after
         containers = {pid: place for pid, place in after.items() if (pid, place) in before.items()}
         return Sample(gpu=gpu, memory=memory, containers=containers)
 
-    def _locate(self, pids: Iterable[int]) -> dict[int, ContainerCgroup]:
-        places = {pid: self._procfs.locate(pid) for pid in pids}
-        return {pid: place for pid, place in places.items() if isinstance(place, ContainerCgroup) and place.container_id}
+    def without_exited_containers(self, sample: Sample) -> Sample:
+        """Returns the sample without the processes of containers that have exited, whose memory the driver is about to free."""
+        exited = {
+            pid
+            for pid, place in sample.containers.items()
+            if place.container_id
+            and self._procfs.has_exited(pid)
+            and not self._procfs.has_processes(place.path, place.container_id)
+        }
+        bytes_by_pid = {pid: used for pid, used in sample.memory.bytes_by_pid.items() if pid not in exited}
+        containers = {pid: place for pid, place in sample.containers.items() if pid not in exited}
+        return replace(sample, memory=replace(sample.memory, bytes_by_pid=bytes_by_pid), containers=containers)
+
+    def _locate(self, pids: Iterable[int], before: Mapping[int, ContainerCgroup]) -> dict[int, ContainerCgroup]:
+        return {pid: place for pid in pids if (place := self._container_of(pid, before.get(pid))) is not None}
+
+    def _container_of(self, pid: int, last: ContainerCgroup | None) -> ContainerCgroup | None:
+        place = self._procfs.locate(pid)
+        if isinstance(place, ContainerCgroup) and place.container_id:
+            return place
+        last = last or self._registered_in(pid)
+        return last if last is not None and self._procfs.has_exited(pid) else None
 
 
 class LimitsCache:

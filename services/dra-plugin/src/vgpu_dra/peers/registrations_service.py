@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from vgpu_daemon.workers import Lane
 from vgpu_dra.calls import Calls
 from vgpu_dra.partitions.operations import Partitions
+from vgpu_dra.partitions.registered import RegisteredProcesses
 from vgpu_dra.partitions.registration import EagerBindings
 from vgpu_dra.peers import wire
 from vgpu_proto import registrations
@@ -17,17 +18,21 @@ class RegistrationsService(registrations.RegistrationsBase):
     """Serves RecordPids and BindPartition.
 
     `gpu_users` gives the PIDs of all processes of the node that use a GPU. `on_registration` runs before a new process of a
-    container may read its limits.
+    container may read its limits, and returns whether the memory of its shares is not free yet. `registered` is only for
+    borrowing.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - `registered` is keyword-only
         self,
         partitions: Partitions,
         bindings: EagerBindings,
         gpu_users: Callable[[], frozenset[int]],
         calls: Calls,
-        on_registration: Callable[[RuntimeId], Awaitable[None]] | None = None,
+        on_registration: Callable[[RuntimeId], Awaitable[bool | None]] | None = None,
+        *,
+        registered: RegisteredProcesses | None = None,
     ) -> None:
+        self._registered = registered
         self._on_registration = on_registration
         self._partitions = partitions
         self._bindings = bindings
@@ -37,19 +42,27 @@ class RegistrationsService(registrations.RegistrationsBase):
     async def record_pids(self, record_pids_request: registrations.RecordPidsRequest) -> registrations.RecordPidsResponse:
         uid, partition, runtime_id = wire.holder(record_pids_request)
         registering = record_pids_request.registering_pids
+
+        def record() -> bool:
+            changed = self._partitions.record_pids(
+                uid, partition, runtime_id, gpu_users=self._gpu_users(), registering=registering
+            )
+            if self._registered is not None:
+                self._registered.add(runtime_id, registering)
+            return changed
+
         changed = await self._calls.run_on_worker(
             "record_pids",
             {"claim_uid": uid, "partition": partition, "container_id": runtime_id},
-            lambda: self._partitions.record_pids(
-                uid, partition, runtime_id, gpu_users=self._gpu_users(), registering=registering
-            ),
+            record,
             queues=(uid, *self._partitions.queues_of(runtime_id)),
             lane=Lane.REGISTRATION,
             found=lambda changed: {"changed": changed},
         )
-        if registering and self._on_registration is not None:
-            await self._on_registration(runtime_id)
-        return registrations.RecordPidsResponse(changed=changed, max_processes=self._partitions.max_listed_processes)
+        lacks_memory = bool(registering and self._on_registration and await self._on_registration(runtime_id))
+        return registrations.RecordPidsResponse(
+            changed=changed, max_processes=self._partitions.max_listed_processes, lacks_memory=lacks_memory
+        )
 
     async def bind_partition(
         self, bind_partition_request: registrations.BindPartitionRequest

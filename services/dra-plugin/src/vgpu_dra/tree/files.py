@@ -58,6 +58,7 @@ class ClaimsTree:
         self.pod_lists = PodLists(agent)
         self.reported = ReportedStates(agent.root / "reported")
         self.reader = ClaimsReader(agent)
+        self.manager_dir = Path(agent.root)
 
     def make_skeleton(self) -> None:
         """Creates the directories of the tree, and the initial files for containers.

@@ -25,8 +25,9 @@ def memory_lender(manager_dir: Path, state: NodeState, nvml: NvmlLibrary, calls:
             ledger=state.ledger,
             node=state.node,
             limits=state.partitions.limits,
-            sampler=Sampler(ProcessQuery(nvml).memory, state.procfs),
+            sampler=Sampler(ProcessQuery(nvml).memory, state.procfs, state.registered.container_of),
             check_stoppable=partial(check_killable, state.procfs, component="borrowing"),
+            has_registered=state.registered.is_running_in,
         )
 
     return Lender(

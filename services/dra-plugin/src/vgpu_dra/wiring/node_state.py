@@ -26,6 +26,7 @@ from vgpu_dra.partitions.driver_limits.support import DriverSupport
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import GpuProcesses, Node, without_nvml
 from vgpu_dra.partitions.operations import Partitions
+from vgpu_dra.partitions.registered import RegisteredProcesses
 from vgpu_dra.partitions.registration import EagerBindings
 from vgpu_dra.partitions.synchronization import Synchronization
 from vgpu_dra.tree.files import ClaimsTree
@@ -58,6 +59,7 @@ class NodeState:
         self.tree = tree
         self.procfs = procfs
         self.ledger = ledger
+        self.registered = RegisteredProcesses(tree.manager_dir, ledger, procfs)
         self.holders = holders = PartitionHolders(ledger=ledger, files=tree, node=node, procfs=procfs, clock=clock)
         self.partitions = Partitions(ledger=ledger, files=tree, node=node, holders=holders, clock=clock)
         self.synchronization = Synchronization(ledger=ledger, partitions=self.partitions, holders=holders, files=tree, node=node)

@@ -24,7 +24,7 @@ def overrun_watch(
     return OverrunWatch(
         ledger=state.ledger,
         node=state.node,
-        sampler=Sampler(ProcessQuery(nvml).memory, state.procfs),
+        sampler=Sampler(ProcessQuery(nvml).memory, state.procfs, state.registered.container_of),
         recorder=calls.recorder,
         metrics=calls.metrics,
         kill=partial(kill_container, state.procfs) if settings.stops_overruns else None,
@@ -41,7 +41,7 @@ def foreign_state_watch(
     watch = ForeignStateWatch(
         ledger=state.ledger,
         node=state.node,
-        sampler=Sampler(query.memory, state.procfs),
+        sampler=Sampler(query.memory, state.procfs, state.registered.container_of),
         read_compute_mode=query.compute_mode,
         schedulable=partial(_schedulable, plane),
         recorder=calls.recorder,

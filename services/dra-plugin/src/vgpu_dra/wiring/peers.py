@@ -54,7 +54,12 @@ class PeerServices:
             on_start=(lambda _: None) if lender is None else lender.notice_start,
         )
         self.registrations = RegistrationsService(
-            state.partitions, state.eager_bindings, gpus.users, calls, None if lender is None else lender.update_for
+            state.partitions,
+            state.eager_bindings,
+            gpus.users,
+            calls,
+            None if lender is None else lender.update_for,
+            registered=state.registered if settings.rules.lends_memory else None,
         )
         self.handover = HandoverService(state.tree.sockets)
         self._needs_registry = settings.gates.is_on(Gate.CLIENT_MODE)

@@ -63,6 +63,11 @@ class Procfs:
         fields = raw.rpartition(")")[2].split()
         return ProcessIdentity(pid=pid, started_ticks=int(fields[19])) if len(fields) > 19 else None
 
+    def has_exited(self, pid: int) -> bool:
+        """Whether the process is gone, or is a zombie: its parent has not collected its exit status."""
+        raw = self._read(pid, "stat")
+        return raw is None or raw.rpartition(")")[2].split()[:1] in (["Z"], ["X"])
+
     def locate(self, pid: int) -> cgroup.ContainerCgroup | cgroup.AmbiguousCgroup | None:
         """The pod and container of the process, by its cgroups. None when it is in no pod, or gone."""
         raw = self._read(pid, "cgroup")

@@ -16,7 +16,7 @@ PAGE = "docs/use/borrowing.md"
 
 
 class StopCause(StrEnum):
-    """Why the lent memory of a GPU was needed. The value continues "because"."""
+    """Deprecated: a cause for `stopped_message` without figures. Use `describe_shortage`."""
 
     NEW_SHARE = "a new or larger share needs that memory"
     CONTENTION = "other processes took the same memory, and the shares could not get theirs"
@@ -27,7 +27,13 @@ def unavailable_message(container: str, *, cause: str) -> str:
     return f"{_subject(container)} is limited to its share, because {cause}. See {PAGE}"
 
 
-def stopped_message(container: str, *, gpu_uuid: str, used_bytes: int, share_bytes: int, cause: StopCause) -> str:
+def describe_shortage(*, free_bytes: int, needed_bytes: int) -> str:
+    """Returns the cause of a stop, which continues "because"."""
+    free_mib, needed_mib = free_bytes >> 20, needed_bytes >> 20
+    return f"the GPU had {free_mib} MiB free, and running programs could still allocate {needed_mib} MiB of their shares"
+
+
+def stopped_message(container: str, *, gpu_uuid: str, used_bytes: int, share_bytes: int, cause: str) -> str:
     """Returns the message for REASON_STOPPED."""
     return (
         f"{_subject(container)} was killed while it used {used_bytes >> 20} MiB on GPU {gpu_uuid} with a share of "

@@ -44,6 +44,11 @@ RENAMES: dict[str, str] = {
     "vgpu_device.settings.given": "Given=RawSetting",
     "vgpu_device.settings.keys": "judge_keys=validate_keys",
     "vgpu_device.settings.reload": "SettingsFile.look=poll",
+    "vgpu_dra.borrowing.lender": _moved("vgpu_dra.borrowing.deprecated", "Lender.admit Lender.update"),
+    "vgpu_dra.borrowing.loans": "GpuLoans.update=vgpu_dra.borrowing.deprecated:update_loans",
+    "vgpu_dra.borrowing.policy.accounts": _moved(
+        "vgpu_dra.borrowing.deprecated", "Account.state_without gpu_state records_in_force"
+    ),
     "vgpu_dra.claims.policy.differences": "only_in_one=describe_differences",
     "vgpu_dra.claims.policy.hotplug": "check_lazy=check_nri_requirement",
     "vgpu_dra.claims.policy.prepare": "NodeNow=NodeSnapshot keeps_record=is_record_valid",

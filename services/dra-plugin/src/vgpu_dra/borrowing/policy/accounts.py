@@ -1,34 +1,55 @@
-"""Computes the state of a GPU, which the rule decides on, from the claims' records and a sample of its usage. Pure."""
+"""Computes the state of a GPU, which the rule decides on, from the claims' records and a sample of its usage. Pure.
+
+A share is *in use* while its container has memory on the GPU, or a running process that has registered. A share whose processes
+do not register is always in use, because nothing announces their start.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from vgpu_dra.borrowing.policy.rule import Borrower, GpuState
 from vgpu_dra.overruns.policy.shares import GpuUsage, NodeClaims, ShareUsage
-from vgpu_state.claims import ClaimRecord, ClaimState, PodRef
-from vgpu_state.ids import ClaimUid, GpuUuid, RuntimeId
-from vgpu_state.objects.extensions import ExtensionState
+from vgpu_state.claims import ClaimRecord, ClaimState, Enforcement
+from vgpu_state.container_abi import CompatibilityMode
+from vgpu_state.ids import GpuUuid, RuntimeId
+from vgpu_state.objects.extensions import ExtensionState, Target
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Account:
-    """One measurement of a GPU. `limited` has the containers that have a maximum and cannot borrow, each with the cause."""
+    """One measurement of a GPU.
+
+    `limited` has the containers that have a maximum and cannot borrow, each with the cause. `active` are the containers that have
+    memory on the GPU, or a running process that has registered.
+    """
 
     usage: GpuUsage
     state: GpuState
     limited: tuple[tuple[ShareUsage, str], ...] = ()
+    active: frozenset[RuntimeId] = frozenset()
+
+    @property
+    def can_hand_over(self) -> bool:
+        """Whether a borrower has a loan that the running process of another could request as soon as it is freed."""
+        working = [borrower for borrower in self.state.borrowers if borrower.runtime_id in self.active]
+        return len(working) > 1 and any(borrower.used_bytes and borrower.borrowed_bytes for borrower in working)
+
+    @property
+    def free_bytes(self) -> int:
+        """The memory of the GPU that no process has."""
+        used_bytes = sum(share.used_bytes or 0 for share in self.usage.shares) + self.usage.outside_bytes
+        return max(self.usage.gpu.allocatable_bytes - used_bytes + self.state.counted_twice_bytes, 0)
+
+    @property
+    def needed_bytes(self) -> int:
+        """What the shares in use may still allocate."""
+        return self.state.reserved_bytes - sum(min(share.used_bytes or 0, share.share_bytes) for share in self.usage.shares)
 
     def share_of(self, runtime_id: RuntimeId) -> ShareUsage:
         return next(share for share in self.usage.shares if share.identity == runtime_id)
-
-    def state_without(self, pods: Collection[PodRef]) -> GpuState:
-        """Returns the state after these pods have released their shares."""
-        leaving = [share for share in self.usage.shares if share.pod in pods]
-        state = self.state.without({share.binding.runtime_id for share in leaving if share.binding is not None})
-        return replace(state, reserved_bytes=max(state.reserved_bytes - sum(share.share_bytes for share in leaving), 0))
 
 
 def reserved_bytes(records: Iterable[ClaimRecord]) -> Counter[GpuUuid]:
@@ -40,32 +61,31 @@ def reserved_bytes(records: Iterable[ClaimRecord]) -> Counter[GpuUuid]:
     return +by_gpu
 
 
-def records_in_force(records: Iterable[ClaimRecord], admitted: Collection[ClaimUid]) -> list[ClaimRecord]:
-    """Returns the claims whose shares containers may use now. A new claim has none until Prepare has `admitted` it."""
-    return [
-        record
-        for record in records
-        if record.state is ClaimState.PREPARED
-        and not record.is_stale
-        and record.claim.uid in admitted
-        and (record.extension is None or record.extension.state is not ExtensionState.ORPHANED)
-    ]
+def registers(record: ClaimRecord) -> bool:
+    """Returns whether each CUDA process of the claim's containers registers before it uses the GPU."""
+    return record.compatibility is CompatibilityMode.CLIENT and record.enforcement is not Enforcement.DRIVER
 
 
-def gpu_state(
-    usage: GpuUsage, claims: NodeClaims, borrowers: Collection[Borrower], *, admitted: Collection[ClaimUid], peak_bytes: int
+def is_in_force(record: ClaimRecord) -> bool:
+    """Returns whether containers may use the claim's shares now."""
+    is_orphaned = record.extension is not None and record.extension.state is ExtensionState.ORPHANED
+    return record.state is ClaimState.PREPARED and not record.is_stale and not is_orphaned
+
+
+def memory_state(
+    usage: GpuUsage, claims: NodeClaims, borrowers: Collection[Borrower], *, active: Collection[RuntimeId], peak_bytes: int
 ) -> GpuState:
     """Returns the state of the GPU. Usage above a share is a loan for the `borrowers`, and an overrun for other containers."""
     gpu = usage.gpu
     borrowing = {borrower.runtime_id for borrower in borrowers}
     others = (share for share in usage.shares if share.identity not in borrowing)
     published_bytes = claims.ratios.published_bytes(gpu)
-    in_force_bytes = reserved_bytes(records_in_force(claims.records, admitted))[gpu.uuid]
+    in_use_bytes = _in_use_bytes(usage, claims, active)
     return GpuState(
         published_bytes=published_bytes,
         held_back_bytes=max(gpu.allocatable_bytes - published_bytes, 0),
-        reserved_bytes=in_force_bytes,
-        expected_bytes=max(reserved_bytes(claims.records)[gpu.uuid], peak_bytes) - in_force_bytes,
+        reserved_bytes=in_use_bytes,
+        expected_bytes=max(reserved_bytes(claims.records)[gpu.uuid], peak_bytes) - in_use_bytes,
         borrowers=tuple(borrowers),
         overrun_bytes=sum(max((share.used_bytes or 0) - share.share_bytes, 0) for share in others),
         outside_bytes=usage.outside_bytes,
@@ -73,3 +93,19 @@ def gpu_state(
         counted_twice_bytes=max(-usage.unattributed_bytes, 0),
         is_certain=usage.is_certain,
     )
+
+
+def _in_use_bytes(usage: GpuUsage, claims: NodeClaims, active: Collection[RuntimeId]) -> int:
+    """Returns the sum of the shares in use. It adds up the claims, because containers can take turns in one share."""
+    unseen = {record.claim.uid for record in claims.records if not registers(record)}
+    holders = [binding for (uid, _), binding in claims.bindings.items() if uid in unseen or binding.runtime_id in active]
+    grants = {grant for binding in holders for grant in binding.grants}
+    targets = {Target(pod=binding.pod, container=binding.container) for binding in holders}
+    eager_pods = {share.pod for share in usage.shares if share.binding is None and share.used_bytes != 0}
+    in_use_bytes = 0
+    for record in filter(is_in_force, claims.records):
+        extends_holder = record.extension is not None and record.extension.target in targets
+        is_used = extends_holder or record.claim.uid in unseen or record.eager_pod in eager_pods
+        shares = (share for share in record.vgpus if share.gpu_uuid == usage.gpu.uuid)
+        in_use_bytes += sum(share.consumed.memory_bytes for share in shares if is_used or share.grant.key in grants)
+    return in_use_bytes

@@ -34,6 +34,7 @@ class RecordPidsRequest(betterproto.Message):
 class RecordPidsResponse(betterproto.Message):
     changed: bool = betterproto.bool_field(1)
     max_processes: int = betterproto.int32_field(2)
+    lacks_memory: bool = betterproto.bool_field(3)
 
 
 @dataclass(eq=False, repr=False)
