@@ -91,7 +91,7 @@ def test_terminating_pod_on_a_node_without_the_driver_goes_after_the_advised_com
         wait_for_why(cluster, name, "it is running", "no vgpu-manager pod with dra-plugin")
         namespace.delete(name, grace_s=1)
         reasons = wait_for_why(cluster, name, "stays Terminating", "kubectl label node")
-        (command,) = re.findall(r"`kubectl ([^`]*)`", reasons)
+        (command,) = re.findall(r"`kubectl (label [^`]*)`", reasons)
 
         kubectl(cluster, *command.split())
 

@@ -144,7 +144,7 @@ def test_crash_loop_on_an_unhealthy_gpu_ends_when_its_pod_is_deleted(web, namesp
     wait_until(lambda: namespace.pod(first)["status"]["containerStatuses"][0]["restartCount"] >= 2, "it fails again on that GPU")
 
     advice = web.why("XID 119", "exited with code 1")
-    assert f"pod {first}. The GPU of container main is unhealthy: XID 119 was reported, which requires" in advice
+    assert advice == Mentions("The GPU of container main is unhealthy: XID 119 was reported, which requires", f"pod {first}.")
     assert advice == Mentions("delete the pod, which stops all its containers")
     namespace.delete(first)
 

@@ -135,4 +135,4 @@ def test_forgotten_cordon_is_named_before_the_webhook(site):
         site.run(*command.split())
 
         wait_until(lambda: site.api.get(f"{OUR_PODS}?fieldSelector=spec.nodeName={NODE}")["items"], "the webhook has a node")
-        assert site.vgpu("why", "deployment/llm").splitlines()[1].startswith("The API server rejects its pods")
+        assert site.vgpu("why", "deployment/llm").startswith("The API server rejects its pods")

@@ -177,7 +177,7 @@ def _shrink_without_room(namespace, shell, limits, *, used_mib):
         (command,) = _commands(printed)
 
         shell("editor", command)
-        assert _wait_for_cause(shell, "deploy/large", "default/waiting could take the GPU of an old pod") == []
+        assert _wait_for_cause(shell, "deploy/large", "maxSurge: 0.*pending now: default/waiting") == []
         shell("editor", "kubectl delete pod waiting")
         _complete_stalled_rollout(shell, "large")
         shell("viewer", "kubectl rollout status deployment/large --timeout=60s")
@@ -238,7 +238,7 @@ def test_advice_of_why_starts_a_rollout_despite_a_full_budget_and_a_taint(namesp
         taint()
         shell("editor", f"kubectl set resources deployment/web --limits={_MEMORY}=25Gi")
 
-        _wait_for_cause(shell, "deploy/web", "It waits for the GPU budget.* 25Gi of GPU memory, and 61Gi of 70Gi are in use")
+        _wait_for_cause(shell, "deploy/web", "waits for the GPU budget.* 25Gi of GPU memory, and 61Gi of 70Gi are in use")
         _complete_stalled_rollout(shell, "web")
         (command,) = _wait_for_cause(shell, "deploy/web", "Every node has a taint.*kubectl patch deployment/web")
         shell("editor", command)

@@ -231,7 +231,7 @@ def test_rolling_update_continues_after_the_advice(oracle: _Oracle) -> None:
     said = oracle.why(new := oracle.tried_pod("version=2"))
 
     assert said["fits_without"] == (f"{_NAME}/{old}",)
-    assert said["reasons"][1] == Mentions(f"Deployment {_NAME}/web", old, "maxSurge: 0 and maxUnavailable: 1")
+    assert said["reasons"][0] == Mentions(f"Deployment {_NAME}/web", old, "maxSurge: 0 and maxUnavailable: 1")
     oracle.api.patch(f"{_APPS}/deployments/web", {"spec": {"strategy": {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}}})
     oracle.wait_scheduled(new)
 

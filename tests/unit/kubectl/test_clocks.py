@@ -20,7 +20,7 @@ from vgpu_testkit.messages import Mentions
 
 ERROR = "torch.OutOfMemoryError: CUDA out of memory. Tried to allocate 2.00 GiB."
 NEIGHBOR = overruns.neighbor_message(overruns.NeighborOverrun(gpu_uuid="GPU-0003", excess_bytes=16 << 30))
-RUNNING = ["it is not pending: it is running on node-a"]
+RUNNING = ["it is healthy, and is running on node-a"]
 
 
 class Cluster(Tenant):

@@ -72,13 +72,15 @@ def why(cluster: Snapshot = BUSY, **asked: Any) -> list[str]:
         ),
         pytest.param(
             {"memory": "70Gi", "cores": "10"},
-            "request gpu needs 70Gi and 10 % of the compute of a GPU; the least allocated GPU has 60Gi and 40 % left "
+            "request gpu needs 70Gi and 10 % of the compute of a GPU, but none has that free; "
+            "the least allocated GPU has 60Gi and 40 % left "
             "(node-a, GPU 1); it would fit on node-a, GPU 0, without default/big",
             id="too little is free",
         ),
         pytest.param(
             {"memory": "1Gi"},
-            "request gpu needs 1Gi and all of the compute of a GPU; the least allocated GPU has 60Gi and 40 % left "
+            "request gpu needs 1Gi and all of the compute of a GPU, but none has that free; "
+            "the least allocated GPU has 60Gi and 40 % left "
             "(node-a, GPU 1); it would fit on node-a, GPU 1, without default/one, default/two",
             id="no compute was asked for, so all of it",
         ),
@@ -118,7 +120,7 @@ def test_node_with_a_full_disk_is_named() -> None:
 
 def test_a_cluster_without_gpus_is_said_to_have_none() -> None:
     assert why(snapshot_of([]), memory="8Gi", cores="10") == [
-        "request gpu needs 8Gi and 10 % of the compute of a GPU, but no node publishes any: run `kubectl vgpu doctor`"
+        "request gpu needs 8Gi and 10 % of the compute of a GPU, but no node publishes any; run `kubectl vgpu doctor`"
     ]
 
 
@@ -275,7 +277,10 @@ def test_containers_that_wait_or_fail_are_told_with_what_it_means() -> None:
         "container main is waiting: CreateContainerError: stat created-without-nri: no such file or directory",
         "container main exited with code 1; if that was at its first CUDA call, see its log or registry's log",
     ]
-    assert explain_known_messages(troubles) == ["nri-plugin was unavailable when the container was created; kubelet will retry"]
+    assert explain_known_messages(troubles) == [
+        "nri-plugin was unavailable when the container was created; kubelet will retry; "
+        "if that lasts, an administrator finds the cause with `kubectl vgpu doctor`"
+    ]
 
 
 def test_pods_that_ask_the_classic_way_wait_for_a_node_with_enough() -> None:

@@ -51,8 +51,9 @@ def test_selected_gpu_is_named_with_its_holder(selector: str) -> None:
     cluster = snapshot_of(MIXED, [held("other", 1, 1), held("holder", 20, 10, gpu=5)])
 
     assert verdict(cluster, claim_for(share(8, 10, selector))).reasons == [
-        "request r0, whose selectors match 1 of the GPUs (NVIDIA L4), needs 8Gi and 10 % of the compute of a GPU; the least "
-        "allocated GPU has 2074Mi and 90 % left (node-a, GPU 5); it would fit on node-a, GPU 5, without default/holder"
+        "request r0, whose selectors match 1 of the GPUs (NVIDIA L4), needs 8Gi and 10 % of the compute of a GPU, but none "
+        "has that free; the least allocated GPU has 2074Mi and 90 % left (node-a, GPU 5); "
+        "it would fit on node-a, GPU 5, without default/holder"
     ]
 
 

@@ -35,7 +35,9 @@ def reasons(terminal: Terminal, pod: Object = PENDING, *events: Object, **spec: 
     return json_output(terminal, why, pod=pod["metadata"]["name"])["reasons"]
 
 
-@pytest.mark.parametrize(("phase", "fact"), [("Succeeded", "Succeeded"), ("Failed", "Failed"), ("Running", "running on node-a")])
+@pytest.mark.parametrize(
+    ("phase", "fact"), [("Succeeded", "Succeeded"), ("Failed", "has failed"), ("Running", "running on node-a")]
+)
 def test_pod_that_is_not_pending_has_its_phase_as_the_reason(terminal: Terminal, phase: str, fact: str) -> None:
     terminal.objects["pods"] = [{**NOTEBOOK, "status": {"phase": phase}}, our_pod("dra-plugin", node="node-a", port=9401)]
 

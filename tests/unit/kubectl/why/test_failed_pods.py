@@ -6,7 +6,7 @@ from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.scheduling import published
 from vgpu_testkit.messages import Mentions
 
-FAILED = "it is not pending: it has terminated (Failed)"
+FAILED = "it has failed"
 STALL = "failed to start container: NRI: RecordStart: dra-plugin did not respond within 1.49992 s"
 TOO_OLD = "RuntimeError: CUDA error: CUDA driver version is insufficient for CUDA runtime version"
 
@@ -90,7 +90,7 @@ def test_annotation_that_its_scheduler_has_served_is_not_mentioned(tenant):
     status = {"phase": "Running", "conditions": [{"type": "PodScheduled", "status": "True"}]}
     tenant.add("Pod", "kai", metadata={"annotations": {"gpu-fraction": "0.25"}}, spec=spec, status=status)
 
-    assert tenant.why("kai") == ["it is not pending: it is running on a"]
+    assert tenant.why("kai") == ["it is healthy, and is running on a"]
 
 
 @pytest.mark.parametrize(

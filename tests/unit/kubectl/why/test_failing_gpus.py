@@ -12,7 +12,8 @@ from vgpu_testkit.kubectl.tenant import NO_ROOM
 from vgpu_testkit.messages import Mentions
 
 XID = "XID 119 was reported, which requires a reset of the GPU"
-RUNS = "it is not pending: it is running on node-a"
+RUNS = "it is running on node-a"
+HEALTHY = "it is healthy, and is running on node-a"
 BACK_OFF = "container main is waiting: CrashLoopBackOff"
 RUNNING = {"ready": True, "state": {"running": {}}}
 
@@ -82,7 +83,7 @@ def test_failed_pod_has_the_health_first_and_needs_no_deletion(tenant):
 
     assert tenant.why("web") == [
         Mentions(XID, "a new pod gets another GPU"),
-        "it is not pending: it has terminated (Failed)",
+        "it has failed",
         "container main exited with code 1",
     ]
 
@@ -112,9 +113,9 @@ def test_fault_of_the_driver_never_leads_to_a_deletion(tenant, fault, status, so
     [
         (health("", name="nvidia.com/gpu", device="GPU-1"), [Mentions("is unhealthy; ask an administrator"), RUNS]),
         (health("NVML is not responding", "Unknown"), [Mentions("unknown state: NVML is not responding; ask"), RUNS]),
-        (health("the GPU reports no events, so errors are not detected", "Unknown"), [RUNS]),
-        (health("XID 13 was reported, which is not critical", "Healthy"), [RUNS]),
-        (health("the link is down", device="dra.net/nic=0"), [RUNS]),
+        (health("the GPU reports no events, so errors are not detected", "Unknown"), [HEALTHY]),
+        (health("XID 13 was reported, which is not critical", "Healthy"), [HEALTHY]),
+        (health("the link is down", device="dra.net/nic=0"), [HEALTHY]),
     ],
 )
 def test_other_health_gets_no_deletion(tenant, reported, expected):
@@ -129,7 +130,7 @@ def test_each_health_taint_stands_in_for_a_status_without_health(tenant, key, va
     web(tenant, crash_loop())
     taint(tenant, key, value)
 
-    assert tenant.why("web")[0] == Mentions(f"GPU 0 of its ResourceClaim web-main is unhealthy ({key} {value})", "delete the pod")
+    assert tenant.why("web")[0] == Mentions(f"its GPU 0 is unhealthy ({key} {value})", "delete the pod")
 
 
 @pytest.mark.parametrize(
@@ -139,7 +140,7 @@ def test_other_taints_are_no_fault_of_the_pods_gpu(tenant, key, effect, gpu):
     web(tenant, RUNNING)
     taint(tenant, key, "13", effect, gpu=gpu)
 
-    assert tenant.why("web") == [RUNS]
+    assert tenant.why("web") == [HEALTHY]
 
 
 @pytest.mark.parametrize(

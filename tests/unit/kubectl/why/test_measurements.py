@@ -10,8 +10,8 @@ from vgpu_testkit.kubectl.in_process import json_output
 from vgpu_testkit.kubectl.recommending import GIB, OUT_OF_MEMORY, Shares
 from vgpu_testkit.messages import Mentions
 
-RUNS = "it is not pending: it is running on node-a"
-ROOMY = "container main: share 2Gi of GPU 3, peak 1Gi, 0s at its memory limit in 1d"
+HEALTHY = "it is healthy, and is running on node-a"
+ROOMY = "container main: share 2Gi of GPU 3, peak 1Gi, never at its memory limit in 1d"
 LOOPING = {"ready": False, "state": {"waiting": {"reason": "CrashLoopBackOff"}}}
 
 
@@ -38,7 +38,7 @@ def answer(terminal):
 def test_healthy_share_gets_its_measurements_and_no_advice(terminal):
     add_service(terminal)
 
-    assert terminal.type("why", "notebook").stdout.splitlines() == [f"I{RUNS[1:]}.", f"C{ROOMY[1:]}."]
+    assert terminal.type("why", "notebook").stdout.splitlines() == [f"I{HEALTHY[1:]}.", f"C{ROOMY[1:]}."]
 
 
 def test_share_at_its_limit_gets_a_larger_size(terminal):
@@ -64,13 +64,13 @@ def test_error_in_the_log_keeps_the_measurements_and_gets_only_its_own_size(term
 def test_share_without_usage_has_its_size(terminal):
     add_service(terminal, peak_gib=None)
 
-    assert answer(terminal) == ([Mentions("share 2Gi, usage unknown")], [RUNS])
+    assert answer(terminal) == ([Mentions("share 2Gi, usage unknown")], [HEALTHY])
 
 
 def test_usage_of_an_earlier_pod_with_the_same_name_is_ignored(terminal):
     add_service(terminal, at_memory_limit_s=300)["metadata"]["uid"] = "11111111-1111-4111-8111-111111111111"
 
-    assert answer(terminal) == ([Mentions("usage unknown")], [RUNS])
+    assert answer(terminal) == ([Mentions("usage unknown")], [HEALTHY])
 
 
 @pytest.mark.parametrize(
@@ -84,7 +84,7 @@ def test_usage_of_an_earlier_pod_with_the_same_name_is_ignored(terminal):
 def test_recovered_container_shows_a_recent_exit(terminal, code, reason, hours_ago, exits, causes):
     restart(add_service(terminal), code, reason, hours_ago=hours_ago)
 
-    assert answer(terminal) == ([ROOMY, *exits], [*causes, RUNS])
+    assert answer(terminal) == ([ROOMY, *exits], [*causes, "it is running on node-a" if causes else HEALTHY])
 
 
 @pytest.mark.parametrize("status", [{}, LOOPING], ids=["recovered", "looping"])

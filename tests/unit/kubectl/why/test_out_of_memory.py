@@ -186,7 +186,9 @@ def reasons(terminal, status=RUNNING, log=PYTORCH, *, phase="Running", has_histo
     use = replace(USE, containers=seen) if "running" in status["state"] else replace(USE, containers=(), exited=seen)
     terminal.answers[proxied("monitor", 9405, "usage")] = encode_usage(use).decode()
     found = json_output(terminal, why, pod="notebook")["reasons"]
-    return list(takewhile(lambda line: not line.startswith(("it is ", "container main is ", "container main exited")), found))
+    return list(
+        takewhile(lambda line: not line.startswith(("it is ", "it has ", "container main is ", "container main exited")), found)
+    )
 
 
 @pytest.mark.parametrize("status", [RUNNING, CRASHED, LOOPING])

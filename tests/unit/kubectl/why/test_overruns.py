@@ -205,7 +205,7 @@ def test_neighbor_without_an_error_is_warned_until_the_overrun_ends(scene):
 
     scene.event(ENDED, 10)
 
-    assert scene.tenant.why("web") == ["it is not pending: it is running on node-a"]
+    assert scene.tenant.why("web") == ["it is healthy, and is running on node-a"]
 
 
 def test_crash_with_an_unknown_error_gets_the_overrun_as_a_possible_cause(scene):
@@ -241,7 +241,7 @@ def test_offender_that_has_restarted_is_no_longer_one(scene):
     scene.event(OVERRUN, 60)
     scene.runs(since=30)
 
-    assert scene.tenant.why("web") == ["it is not pending: it is running on node-a"]
+    assert scene.tenant.why("web") == ["it is healthy, and is running on node-a"]
 
 
 def test_offender_within_an_oversubscribed_share_gets_no_smaller_size(scene):

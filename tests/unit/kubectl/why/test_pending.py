@@ -51,11 +51,11 @@ def test_rolling_update_waits_for_its_predecessor(kind: str, workload: str) -> N
     cluster = snapshot_of(SLICES, HELD, pods=[of_workload(running("old"), "1", kind)])
 
     assert evaluate_pending(of_workload(pod_for("new", WANTED), "2", kind), [WANTED], cluster).reasons == [
-        Mentions("GPU 1, without default/old"),
         Mentions(
             f"the rolling update of {workload} default/web has no room for the new pod beside its predecessor default/old; "
             "`kubectl vgpu why` checks whether another strategy completes it"
         ),
+        Mentions("GPU 1, without default/old"),
     ]
 
 
@@ -73,14 +73,14 @@ def test_update_that_needs_the_room_of_two_predecessors_names_both() -> None:
         of_workload(pod_for("new", limits={SHARED: "2"}), "2"), [], snapshot_of([], [], [node({SHARED: "2"})], pods)
     )
 
-    assert found.reasons[1] == Mentions("predecessor default/a, default/b")
+    assert found.reasons[0] == Mentions("predecessor default/a, default/b")
 
 
 def test_terminating_holder_is_preferred() -> None:
     old = running("old")
     old["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
 
-    assert verdict(snapshot_of(SLICES, HELD, pods=[old]), WANTED).reasons[1] == Mentions("terminating", "default/old")
+    assert verdict(snapshot_of(SLICES, HELD, pods=[old]), WANTED).reasons[0] == Mentions("terminating", "default/old")
 
 
 @pytest.mark.parametrize(

@@ -43,13 +43,13 @@ def reasons_on_page(tenant):
 def test_terminating_pod_waits_for_the_uninstalled_driver(administrator, web):
     web["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
 
-    assert administrator.why("web") == [f"it stays Terminating until dra-plugin unprepares its claim {CLAIM}", UNINSTALLED]
+    assert administrator.why("web")[:2] == ["it stays Terminating until dra-plugin releases its GPU", UNINSTALLED]
 
 
-def test_tenant_learns_which_claim_a_terminating_pod_waits_for(tenant, web):
+def test_tenant_learns_that_a_terminating_pod_waits_for_the_driver(tenant, web):
     web["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
 
-    assert tenant.why("web") == [Mentions(f"dra-plugin to unprepare its claim {CLAIM}")]
+    assert tenant.why("web")[0] == Mentions("dra-plugin to release its GPU")
 
 
 @pytest.mark.parametrize("can_read_claims", [True, False])
@@ -67,7 +67,7 @@ def test_why_and_the_page_name_the_lost_gpu(administrator, web):
     administrator.objects["pods"].append(our_pod("dra-plugin", node="node-a", port=9401))
     web["status"]["phase"] = "Pending"
 
-    assert administrator.why("web") == reasons_on_page(administrator) == [Mentions(f"GPU 0 of its ResourceClaim {CLAIM} is lost")]
+    assert administrator.why("web") == reasons_on_page(administrator) == [Mentions("its GPU 0 is lost")]
 
 
 def test_events_of_the_claim_are_reported(tenant, web):

@@ -29,7 +29,8 @@ from vgpu_testkit.messages import Mentions
 
 LOST = {"key": "manager.nvidia.com/gpu-lost", "effect": "NoSchedule"}
 UNINSTALLED = "the DRA driver manager.nvidia.com is not installed; install it: docs/operate/setup.md"
-UNPREPARE = "it stays Terminating until dra-plugin unprepares its claim small"
+UNPREPARE = "it stays Terminating until dra-plugin releases its GPU"
+FORCE = "you can force its deletion once `crictl ps` on node-a shows that its containers have exited"
 
 
 @pytest.fixture
@@ -52,18 +53,18 @@ def uninstall(terminal: Terminal) -> None:
 @pytest.mark.parametrize(
     ("metadata", "phase", "expected"),
     [
-        ({"deletionTimestamp": FUTURE}, "Running", Mentions("container main to exit", FUTURE)),
-        ({"deletionTimestamp": LATER}, "Running", Mentions("kubelet", "unprepare its claim small", "log on node-a")),
-        ({"deletionTimestamp": LATER, "finalizers": ["a.io/b"]}, "Failed", Mentions("finalizers", "a.io/b")),
+        ({"deletionTimestamp": FUTURE}, "Running", [Mentions("container main to exit", FUTURE)]),
+        ({"deletionTimestamp": LATER}, "Running", [Mentions("kubelet", "release its GPU", "doctor node-a"), FORCE]),
+        ({"deletionTimestamp": LATER, "finalizers": ["a.io/b"]}, "Failed", [Mentions("finalizers", "a.io/b")]),
     ],
 )
 def test_terminating_pod_is_told_what_it_waits_for(
-    terminal: Terminal, pod: Object, metadata: Object, phase: str, expected: str
+    terminal: Terminal, pod: Object, metadata: Object, phase: str, expected: list[str]
 ) -> None:
     pod["metadata"] |= metadata
     pod["status"]["phase"] = phase
 
-    assert reasons(terminal) == [expected]
+    assert reasons(terminal) == expected
 
 
 @pytest.mark.parametrize(
@@ -82,7 +83,7 @@ def test_terminating_pod_waits_for_its_node(terminal: Terminal, pod: Object, nod
 
 @pytest.mark.parametrize(
     ("error", "expected"),
-    [("EROFS", [UNPREPARE, Mentions("node-a", "EROFS", "doctor")]), ("ENOSPC", [Mentions("waits for kubelet")])],
+    [("EROFS", [UNPREPARE, Mentions("node-a", "EROFS", "doctor"), FORCE]), ("ENOSPC", [Mentions("waits for kubelet"), FORCE])],
 )
 def test_terminating_pod_waits_for_a_read_only_disk_but_not_for_a_full_one(terminal, pod, error, expected) -> None:
     pod["metadata"]["deletionTimestamp"] = LATER
@@ -125,7 +126,7 @@ def test_running_pod_is_told_that_its_node_has_no_driver(terminal: Terminal, pod
     terminal.objects["nodes"][0]["metadata"]["labels"] = labels
     terminal.objects["pods"] = [pod]
 
-    (found,) = reasons(terminal)[1:]
+    (found,) = reasons(terminal)[:-1]
 
     assert found.partition("; ") == ("no vgpu-manager pod with dra-plugin runs on node-a", "; ", advice)
 
@@ -195,7 +196,7 @@ def test_claim_that_no_container_references_is_reported(terminal: Terminal, pod:
     assert (reasons(terminal)[1:], findings(terminal, "a GPU")) == ([], ["ok: no unused claim holds a GPU"])
     pod["spec"]["containers"][0]["resources"] = {}
 
-    assert reasons(terminal)[1:] == [Mentions("small", "no container references it", "resources.claims")]
+    assert reasons(terminal)[:-1] == [Mentions("small", "no container references it", "resources.claims")]
     assert findings(terminal, "a GPU") == [
         "wrong: these claims hold a GPU, but no container references them: default/small (pod notebook)"
     ]
@@ -213,7 +214,7 @@ def test_claim_of_an_extended_resource_is_referenced_by_its_mapping(terminal: Te
 def test_lost_gpu_is_reported_with_the_claim_that_holds_it(terminal: Terminal) -> None:
     terminal.objects["resourceslices"] = [slice_of("node-a", share_device(3, taints=(LOST,)))]
 
-    assert reasons(terminal)[1:] == [Mentions("GPU 3", "small", "lost", "delete the pod")]
+    assert reasons(terminal)[:-1] == [Mentions("GPU 3", "small", "lost", "delete the pod")]
     assert findings(terminal, "hold a GPU") == [Mentions("wrong:", "lost", "default/small")]
 
 
@@ -306,7 +307,7 @@ def test_failed_pod_is_told_why_its_start_was_rejected(terminal: Terminal, pod: 
     ]
 
     assert reasons(terminal) == [
-        "it is not pending: it has terminated (Failed)",
+        "it has failed",
         "Kubernetes reports: VgpuStartRefused: remove the symlink",
     ]
 

@@ -103,11 +103,11 @@ def test_tenant_learns_that_a_removed_plugin_is_the_cause(cluster):
     ]
 
 
-@pytest.mark.parametrize(("capacity", "warnings"), [(0, [Mentions("was removed", "default/elsewhere")]), (1, [])])
-def test_running_old_pod_is_warned_only_after_the_removal(cluster, capacity, warnings):
+@pytest.mark.parametrize(("capacity", "verdict"), [(0, Mentions("was removed", "default/elsewhere")), (1, Mentions("healthy"))])
+def test_running_old_pod_is_warned_only_after_the_removal(cluster, capacity, verdict):
     cluster.objects["nodes"][1]["status"] = {"capacity": {GPU: str(capacity)}}
 
-    assert cluster.why("elsewhere")[:2] == ["it is not pending: it is running on node-b", *warnings]
+    assert cluster.why("elsewhere")[0] == verdict
 
 
 def test_why_names_the_old_pod_to_a_pod_without_a_node(cluster):

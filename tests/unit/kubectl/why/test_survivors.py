@@ -38,16 +38,24 @@ def test_terminating_pod_names_the_process_that_survives(terminal, pod, about, r
         f"Kubernetes reports: {reason}: PID 41",
         *([Mentions("waiting does not help", "kill it")] if about is CLAIM else []),
     ]
-    assert reasons(terminal, about, reason, "PID 41", at=PAST) == [Mentions("waits for kubelet to stop it")]
+    assert reasons(terminal, about, reason, "PID 41", at=PAST)[0] == Mentions("waits for kubelet to stop it")
 
 
 def test_pod_behind_a_deleted_one_learns_whom_to_ask(terminal, pod):
     message = "gpu-2 by a claim of another namespace (4a1d), whose pod was deleted but is still running"
 
     assert reasons(terminal, POD, "VgpuPrepareRefused", message) == [
+        Mentions("a deleted pod still runs", "until the container has exited", "administrator", "kubectl vgpu doctor"),
         f"Kubernetes reports: VgpuPrepareRefused: {message}",
-        Mentions("until the container has exited", "administrator", "kubectl vgpu doctor"),
     ]
+
+
+@pytest.mark.parametrize("ending", ["the pod starts when enough is free", "it is released when the pods of that claim terminate"])
+def test_pod_behind_an_orphaned_claim_learns_when_that_is_released(terminal, pod, ending):
+    lingering = f"gpu-2 by claim default/old, whose pod was deleted but is still running; {ending}"
+
+    assert reasons(terminal, POD, "VgpuPrepareRefused", ending)[0] == Mentions("an earlier pod", "within ten minutes")
+    assert Mentions("ten minutes") not in reasons(terminal, POD, "VgpuPrepareRefused", lingering)
 
 
 @pytest.mark.parametrize("phase", ["Pending", "Running"])

@@ -249,7 +249,9 @@ def test_read_only_disk_comes_first_for_a_running_share(tenant, error, is_cause)
     tenant.running("notebook", 8)
 
     disk = Mentions("new CUDA processes exit", "disk of node-a (EROFS)")
-    assert tenant.why("notebook") == [disk] * is_cause + ["it is not pending: it is running on node-a"]
+    assert tenant.why("notebook") == (
+        [disk, "it is running on node-a"] if is_cause else ["it is healthy, and is running on node-a"]
+    )
 
 
 @pytest.mark.parametrize(
@@ -377,7 +379,7 @@ def test_ui_points_to_why_if_the_cause_may_be_in_a_log(tenant):
 @pytest.mark.parametrize(
     ("gib", "message", "first"),
     [
-        (24, NO_ROOM, Mentions("it fits now", "within six minutes", "recreate the pod")),
+        (24, NO_ROOM, Mentions("it fits now", "within 30 s", "after six minutes")),
         (24, "", "nothing is known to block it; if it stays Pending, check that kube-scheduler is running"),
         (200, NO_ROOM, Mentions("needs 200Gi")),
     ],

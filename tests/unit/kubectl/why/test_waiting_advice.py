@@ -135,12 +135,13 @@ def test_answer_can_be_read_at_80_columns(terminal):
     card.advise("web-2")
 
     assert terminal.show("why", "deployment/web", columns=80) == [
-        "deployment/web: 2 of 3 replicas ready. This is about pod web-2.",
-        "Container main needs 16Gi and 10 % of the compute of a GPU.",
+        "Container main needs 16Gi and 10 % of the compute of a GPU, but none has that",
+        "free.",
         "  The least allocated GPU has 8Gi and 80 % left (node-a, GPU 0).",
         "Its running replicas have used up to 16Gi each, so a smaller share is not",
         "enough.",
         "  Add a GPU, or run 2 replicas.",
+        "deployment/web: 2 of 3 replicas ready. This is about pod web-2.",
         "Add -o yaml for 1 more detail.",
     ]
     assert terminal.show("why", "web-1", columns=80)[2:7] == [

@@ -43,10 +43,8 @@ def test_waiting_pod_is_explained_instead_of_a_running_one(tenant: Tenant, typed
 
     printed = tenant.terminal.type("why", *typed.split()).stdout
 
-    assert printed.splitlines()[:2] == [
-        "This is about pod web-b of deployment/web.",
-        Mentions("No GPU has room for 25Gi and 10 %"),
-    ]
+    assert printed.startswith("No GPU has room for 25Gi and 10 %")
+    assert "This is about pod web-b of deployment/web." in printed.splitlines()
 
 
 def test_pod_in_a_namespace_named_like_a_kind_is_still_found(tenant: Tenant) -> None:

@@ -34,16 +34,22 @@ def why(options: argparse.Namespace, api: Api) -> CommandResult:
         document = {**document, "measurements": diagnosis.measurements}
     if kind:
         document = {"pod": pod, **document}
-    return CommandResult(document={**document, "reasons": reasons}, shown=list(_show(diagnosis, reasons)))
+    shown = _show(diagnosis, _with_subject(reasons, pod) if kind and pod else reasons)
+    return CommandResult(document={**document, "reasons": reasons}, shown=list(shown))
+
+
+def _with_subject(reasons: Sequence[str], pod: str) -> list[str]:
+    """Names the pod in the verdict on a workload, where "it" would seem to be the workload."""
+    verdict, *others = reasons
+    return [f"pod {pod} {verdict.removeprefix('it ')}" if verdict.startswith("it ") else verdict, *others]
 
 
 def _show(diagnosis: Diagnosis, reasons: Sequence[str]) -> Iterator[RenderableType]:
-    """Yields the verdict, the reasons and the measurements.
+    """Yields the verdict, the other reasons, the measurements and the state of the workload.
 
     That a pod runs is worth a line only if nothing precedes it. The scheduler's message is a detail if the cause is certain.
     What our controller has decided about a waiting pod is never one.
     """
-    yield from filter(None, [diagnosis.summary])
     reasons = [*reasons[:1], *(reason for reason in reasons[1:] if not reason.startswith(RUNNING))]
     is_certain = diagnosis.verdict is not None and diagnosis.verdict.fits is False
     shown = [*reasons[:1], *(reason for reason in reasons[1:] if not (is_certain and _OF_SCHEDULER.match(reason)))][:_MAX_REASONS]
@@ -52,5 +58,6 @@ def _show(diagnosis: Diagnosis, reasons: Sequence[str]) -> Iterator[RenderableTy
     for reason in shown:
         yield from lay_out(reason)
     yield from map(as_sentence, diagnosis.measurements)
+    yield from filter(None, [diagnosis.summary])
     if details := len(reasons) - len(shown):
         yield f"Add -o yaml for {details} more detail{'s' * (details > 1)}."

@@ -19,19 +19,33 @@ from vgpu_kubectl.model.objects.containers import explain_containers
 STALE_ALLOCATION = "VgpuStaleAllocation"
 _MAX_LISTED = 3
 _TO_SECONDS = len("2026-01-01T00:00:00")
-_UNREGISTERED = "dra-plugin is not registered with kubelet on this node"
+_ASK = "if that lasts, an administrator finds the cause with `kubectl vgpu doctor`"
+_UNREGISTERED = f"dra-plugin is not registered with kubelet on its node; {_ASK}"
+NO_MODULE = (
+    "NVIDIA's kernel module is not loaded on its node, as after a kernel update; unless the driver is being upgraded, an "
+    "administrator must install the module for the running kernel, and reboot the node"
+)
+_LINGERING = (
+    "a deleted pod still runs on its GPU; the node keeps that capacity reserved until the container has exited; an "
+    "administrator finds its process with `kubectl vgpu doctor`"
+)
+_STILL_HELD = (
+    "its node still holds that GPU capacity for an earlier pod; it starts when that pod has terminated; if that pod no longer "
+    "exists, dra-plugin releases the capacity by itself, normally within ten minutes"
+)
 _STEPS = ("PodScheduled", "PodReadyToStartContainers")
 _BEFORE_SANDBOX = ("FailedMount", "FailedPrepareDynamicResources", "VgpuPrepareRefused", "FailedCreatePodSandBox")
 # Explanations for the messages that do not say what to do. docs/operate/troubleshooting.md has more about each.
 _MEANINGS = {
-    "created-without-nri": "nri-plugin was unavailable when the container was created; kubelet will retry",
+    "created-without-nri": f"nri-plugin was unavailable when the container was created; kubelet will retry; {_ASK}",
     "unresolvable CDI devices": "the container runtime does not read CDI files; enable CDI in its configuration",
     "failed to find plugin manager.nvidia.com": _UNREGISTERED,
     "DRA driver manager.nvidia.com is not registered": _UNREGISTERED,
-    "whose pod was deleted but is still running": (
-        "the scheduler counts that capacity as free, but the node keeps it reserved until the container has exited; an "
-        "administrator finds its process with `kubectl vgpu doctor`"
-    ),
+    "whose pod was deleted but is still running": _LINGERING,
+    "the pod starts when enough is free": _STILL_HELD,
+    "it is released when the pods of that claim terminate": _STILL_HELD,
+    "Driver Not Loaded": NO_MODULE,  # NVML
+    "driver not loaded": NO_MODULE,  # nvidia-container-cli
     "timed out trying to allocate devices": (
         "the scheduler's search has too many combinations, which also delays other pods; put the request for the largest MIG "
         "profile first, request fewer devices, or add a constraint with matchAttribute manager.nvidia.com/parentUUID"
@@ -114,7 +128,8 @@ def scheduling_message(pod: Document) -> str:
 def explain_known_messages(sentences: Iterable[str]) -> list[str]:
     """Returns the explanation of each known message in these sentences, without duplicates."""
     text = "\n".join(sentences)
-    return list(dict.fromkeys(meaning for words, meaning in _MEANINGS.items() if words in text))
+    meanings = dict.fromkeys(meaning for words, meaning in _MEANINGS.items() if words in text)
+    return [meaning for meaning in meanings if meaning != _STILL_HELD or _LINGERING not in meanings]
 
 
 def since_registration(events: Iterable[Document], ready_since: str) -> Iterator[Document]:

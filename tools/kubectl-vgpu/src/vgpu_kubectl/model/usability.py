@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
+from vgpu_kube.pods.short_form import generated_templates
 from vgpu_kubectl.model.documents import format_taint, gpu_number
 from vgpu_kubectl.model.objects.containers import advise_on_broken_gpu, advise_on_driver
 from vgpu_kubectl.model.pod_parts import allocation_results
@@ -25,15 +26,31 @@ _LOST = f"{driver.NAME}/gpu-lost"
 _HEALTH_TAINTS = (_LOST, f"{driver.NAME}/xid", f"{driver.NAME}/ecc", f"{driver.NAME}/recovery-action")
 
 
+def is_generated(pod: Document, claim: Document) -> bool:
+    """Returns whether Kubernetes has created the claim for the pod, from a template or for an extended resource."""
+    entries = fields.sequence(pod, "spec", "resourceClaims")
+    return claim["metadata"].get("name") not in {entry.get("resourceClaimName") for entry in entries}
+
+
+def name_claim(pod: Document, claim: Document) -> str:
+    """Names a claim of the pod as its author knows it. The name of a generated ResourceClaim is in no manifest."""
+    name = claim["metadata"].get("name", "")
+    if not is_generated(pod, claim):
+        return f"its ResourceClaim {name}"
+    generated = generated_templates(pod["spec"])
+    entry = next((entry for entry, named in fields.claim_names(pod).items() if named == name and entry not in generated), None)
+    return f"its claim {entry}" if entry else "its generated claim"
+
+
 def explain_unusable(pod: Document, claims: Iterable[Document], lost: set[GpuLocation]) -> Iterator[str]:
     """Yields a message for each of the pod's claims that holds a GPU which its containers cannot use."""
     users = containers_by_claim(pod)
     for claim in claims:
         name, places = claim["metadata"].get("name", ""), allocated_gpus(claim)
         if places and not users.get(name) and not target_of_claim(claim):
-            yield f"its ResourceClaim {name} holds a GPU, but no container references it; {REFERENCE}"
+            yield f"{name_claim(pod, claim)} holds a GPU, but no container references it; {REFERENCE}"
         for node, number in sorted(places & lost):
-            yield f"GPU {number} of its ResourceClaim {name} is lost on {node}; {REPLACE_GPU}"
+            yield f"{_name_gpu(pod, claim, number)} is lost on {node}; {REPLACE_GPU}"
 
 
 def explain_health_taints(pod: Document, claims: Iterable[Document], slices: Iterable[Document]) -> Iterator[str]:
@@ -46,7 +63,7 @@ def explain_health_taints(pod: Document, claims: Iterable[Document], slices: Ite
     }
     for claim in claims:
         for node, device in sorted(taints.keys() & {(result["pool"], result["device"]) for result in allocation_results(claim)}):
-            subject = f"GPU {gpu_number(device)} of its ResourceClaim {claim['metadata'].get('name', '')}"
+            subject = _name_gpu(pod, claim, gpu_number(device))
             if fault := next(filter(None, map(driver_fault_of, taints[node, device])), None):
                 yield f"{subject} is unavailable on {node}: {advise_on_driver(pod, fault)}"
             else:
@@ -96,3 +113,7 @@ def lost_gpus(slices: Iterable[Document]) -> set[GpuLocation]:
 def is_health_taint(taint: Document) -> bool:
     """Returns whether the taint keeps new claims off an unhealthy device."""
     return taint["key"] in _HEALTH_TAINTS and taint.get("effect") != "None"
+
+
+def _name_gpu(pod: Document, claim: Document, number: int | None) -> str:
+    return f"its GPU {number}" if is_generated(pod, claim) else f"GPU {number} of {name_claim(pod, claim)}"

@@ -39,7 +39,13 @@ def read_namespace(api: Api, namespace: str) -> NamespaceView:
     facts = Facts(api, namespace)
     pods, claims = (partial(facts.objects, resource, namespace) for resource in ("pods", "resourceclaims"))
     return NamespaceView(
-        controller=None, pods=pods, claims=claims, flags=api.kubectl_flags, unscheduled=facts.unscheduled, read_peaks=facts.peaks
+        controller=None,
+        pods=pods,
+        claims=claims,
+        flags=api.kubectl_flags,
+        unscheduled=facts.unscheduled,
+        read_peaks=facts.peaks,
+        protect_borrowers=facts.protect_borrowers,
     )
 
 

@@ -82,7 +82,7 @@ def _describe_share(share: DeviceUsage) -> str:
     size += f", maximum {format_quantity(share.memory_max_bytes)}" if share.memory_max_bytes else ""
     if share.memory_peak_bytes is None:
         return f"{size}, peak unknown"
-    memory = f"{format_duration(share.at_memory_limit_s)} at its memory limit"
+    memory = f"{'never' if share.at_memory_limit_s == 0 else format_duration(share.at_memory_limit_s)} at its memory limit"
     compute = f" and {format_duration(share.at_compute_limit_s)} at its compute limit" if share.at_compute_limit_s else ""
     age = "" if share.age_s is None else f", as of {format_duration(share.age_s)} ago"
     return (

@@ -19,18 +19,29 @@ from vgpu_kubectl.model import usability
 from vgpu_kubectl.model.cluster import DevicePluginNode, read_cluster
 from vgpu_kubectl.model.events import current_events, latest_warnings, since_registration
 from vgpu_kubectl.model.objects import plugin_resources
+from vgpu_kubectl.model.objects.conditions import find_condition
 from vgpu_kubectl.model.objects.containers import explain_health
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed
 from vgpu_state.objects import driver_faults
 
-RUNNING = "it is not pending: it is running on"
+RUNNING = "it is running on"
 
 
 def needs_driver(pod: Document, claims: Sequence[Document]) -> bool:
     """Returns whether the pod may depend on dra-plugin. A claim that the user cannot read may be ours."""
     return any(map(allocation_results, claims)) or len(claims) < len(set(all_claim_names(pod)))
+
+
+def with_health(pod: Document, reasons: Sequence[str]) -> list[str]:
+    """Returns the reasons, or whether the pod is healthy if they say only that it runs."""
+    node = pod["spec"].get("nodeName")
+    if list(reasons) != [f"{RUNNING} {node}"]:
+        return list(reasons)
+    if find_condition(pod, "Ready").get("status") == "False":
+        return [f"{RUNNING} {node}, but is not Ready; no fault of its GPU is known, so check its readiness probe and its log"]
+    return [f"it is healthy, and is running on {node}"]
 
 
 class NodeFaults:
@@ -46,7 +57,7 @@ class NodeFaults:
         gpus = self._explain_gpus(pod, claims)
         faults = [*gpus, *_without_repeats(self._driver_of(pod, claims).faults, gpus)]
         removed = [resource for resource in plugin_resources.held(pod) if self._has_lost(resource)]
-        return [*self._explain_disk(claims), running, *faults, *self._explain_removed_plugins(removed)]
+        return [*self._explain_disk(claims), *faults, *self._explain_removed_plugins(removed), running]
 
     def explain_blocked(
         self, pod: Document, claims: Sequence[Document], errors: Sequence[str], events: Iterable[Document]
@@ -59,7 +70,7 @@ class NodeFaults:
         faults = [*self._explain_disk(claims), *plugin.faults, *driver.read_helper_faults(self._api, self._node, warnings)]
         removed = self._explain_removed_plugins(removed_plugins.NO_ENDPOINT.findall("\n".join(errors)))
         gpus = self._explain_gpus(pod, claims)
-        return [*gpus, *_without_repeats([*removed, *faults, *causes_first(errors, warnings)], gpus)]
+        return [*gpus, *_without_repeats(dict.fromkeys([*removed, *faults, *causes_first(errors, warnings)]), gpus)]
 
     def _has_lost(self, resource: str) -> bool:
         """Returns whether kubelet has given up on the resource's device plugin. It then leaves a capacity of 0."""

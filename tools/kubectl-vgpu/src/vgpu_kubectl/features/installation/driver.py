@@ -10,6 +10,7 @@ from vgpu_kube.documents import Document
 from vgpu_kubectl.features.advice.risks import SECOND_STACK
 from vgpu_kubectl.features.installation.readiness import read_pod_faults
 from vgpu_kubectl.features.installation.reading import on_node, read_installation
+from vgpu_kubectl.model.events import NO_MODULE, explain_known_messages
 from vgpu_kubectl.model.installed.workloads import Installation, services_of
 from vgpu_kubectl.model.objects.conditions import changed_at, find_condition
 from vgpu_kubectl.model.services import is_ready
@@ -41,9 +42,8 @@ def read_driver(api: Api, node: str) -> DriverState:
         return DriverState(faults=(_explain_absence(api, installation, node),))
     if ready := [changed_at(pod, "Ready") for pod in pods.values() if is_ready(pod)]:
         return DriverState(ready_since=min(ready))
-    return DriverState(
-        faults=tuple(f"{name} on {node} is not ready: {fault}" for (_, name), fault in read_pod_faults(api, pods).items())
-    )
+    faults = [f"{name} on {node} is not ready: {fault}" for (_, name), fault in read_pod_faults(api, pods).items()]
+    return DriverState(faults=(NO_MODULE,) if NO_MODULE in explain_known_messages(faults) else tuple(faults))
 
 
 def read_helper_faults(api: Api, node: str, warnings: Iterable[str]) -> Iterator[str]:

@@ -58,7 +58,10 @@ class PageReader:
         existing: set[str] = set()
         cluster = read_cluster(slices, record_claims(record_names(claims, existing), pending, of_pending), nodes, self._pods())
         snapshot = cache(partial(find_snapshot, api))
-        waiting = explain_pending(pending, warnings, of_pending, classes, snapshot, explain_scheduled=ScheduledPods(api).explain)
+        scheduled, list_pods = ScheduledPods(api), partial(api.in_full().list_everywhere, "pods")
+        waiting = explain_pending(
+            pending, warnings, of_pending, classes, snapshot, explain_scheduled=scheduled.explain, list_pods=list_pods
+        )
         templates = list(api.list_everywhere("resourceclaimtemplates")) if pending else []
         others = templates_of_other_drivers(templates, classes)
         known = None if "resourceclaims" in api.hidden else existing

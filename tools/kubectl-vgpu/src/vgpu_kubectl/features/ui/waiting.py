@@ -15,12 +15,14 @@ from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
 from vgpu_kube.pods.placeholders import is_placeholder
 from vgpu_kube.requests.asked import Kind
 from vgpu_kube.scheduling.resources import pod_requests
-from vgpu_kubectl.features.why.pending import evaluate_pending, explain_unallocated, placed_meanwhile
+from vgpu_kubectl.features.why import preemption
+from vgpu_kubectl.features.why.pending import Verdict, evaluate_pending, explain_retry, explain_unallocated, placed_meanwhile
 from vgpu_kubectl.features.why.reports import explain_reported, quote
 from vgpu_kubectl.features.why.resources import NVIDIA
 from vgpu_kubectl.features.why.snapshot import Snapshot, full_name, read_pod
 from vgpu_kubectl.features.why.unknowns import unchecked_in_spec
 from vgpu_kubectl.model.events import current_events, explain_known_messages, latest_warnings, scheduling_condition
+from vgpu_kubectl.model.finished_pods import explain_blocked_claims
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.model.requests import DeviceClassIndex, parse_requests
 
@@ -54,16 +56,17 @@ def explain_pending(  # noqa: PLR0913
     find_snapshot: Callable[[], Snapshot],
     *,
     explain_scheduled: Callable[[Document, Sequence[Document], Sequence[Document]], list[str]] = _explain_reported,
+    list_pods: Callable[[], Iterable[Document]] = tuple,
 ) -> list[Document]:
     """Returns the pods that wait for a GPU, the oldest first, with their reasons. It omits a pod that is merely starting.
 
     `pods` are those that are pending, and `events` the warnings about pods. The snapshot is read only if a pod needs it.
-    `explain_scheduled` gets a pod that has a node, its claims and its Events.
+    `explain_scheduled` gets a pod that has a node, its claims and its Events. `list_pods` returns all pods.
     """
     warnings: defaultdict[Name, list[Document]] = defaultdict(list)
     for event in events:
         warnings[event["metadata"]["namespace"], event["involvedObject"]["name"]].append(event)
-    explainer = _Explainer(find_snapshot)
+    explainer = _Explainer(find_snapshot, list_pods)
     entries: list[Document] = []
     for pod in sorted(pods, key=_age):
         own = [claims[name] for name in _claim_names(pod) if name in claims]
@@ -71,8 +74,7 @@ def explain_pending(  # noqa: PLR0913
             if pod["spec"].get("nodeName"):
                 reasons = explain_unallocated(pod, own) or explain_scheduled(pod, own, warnings[_name(pod)])
             else:
-                reported = latest_warnings(current_events(pod, warnings[_name(pod)]))
-                reasons = [*explainer.explain(pod, own), *explain_known_messages(reported), *map(quote, reported)]
+                reasons = explainer.explain(pod, own, warnings[_name(pod)])
             if reasons:
                 entries.append({"pod": full_name(pod), "reasons": reasons})
     return entries
@@ -87,19 +89,30 @@ def _requests_gpu(pod: Document, claims: Sequence[Document], classes: DeviceClas
 class _Explainer:
     """Caches the verdicts for pending pods, because thousands may have the same requests."""
 
-    def __init__(self, find_snapshot: Callable[[], Snapshot]) -> None:
+    def __init__(self, find_snapshot: Callable[[], Snapshot], list_pods: Callable[[], Iterable[Document]]) -> None:
         self._find_snapshot = cache(find_snapshot)
-        self._reasons: dict[str, Sequence[str]] = {}
+        self._list_finished = cache(lambda: list(filter(fields.has_terminated, list_pods())))
+        self._verdicts: dict[str, Verdict] = {}
 
-    def explain(self, pod: Document, claims: Sequence[Document]) -> Sequence[str]:
+    def explain(self, pod: Document, claims: Sequence[Document], events: Sequence[Document]) -> list[str]:
+        """Returns the reasons of a pod without a node, in the order of `why`."""
+        verdict = self._evaluate(pod, claims)
+        reasons = [*explain_blocked_claims(claims, self._list_finished), *verdict.reasons]
+        reasons = preemption.with_preemption(reasons, pod, events, self._find_snapshot()) or explain_retry(pod, verdict)
+        reported = latest_warnings(
+            event for event in current_events(pod, events) if event.get("reason") not in preemption.REASONS
+        )
+        return [*reasons, *explain_known_messages(reported), *map(quote, reported)]
+
+    def _evaluate(self, pod: Document, claims: Sequence[Document]) -> Verdict:
         snapshot, key = self._find_snapshot(), self._key(pod, claims)
-        if key in self._reasons:
-            return self._reasons[key]
-        if len(self._reasons) >= _MAX_VERDICTS or len(self._reasons) * len(snapshot.nodes) >= _MAX_NODE_VISITS:
-            return ["too many different pods are pending to evaluate all; run `kubectl vgpu why` for this one"]
+        if key in self._verdicts:
+            return self._verdicts[key]
+        if len(self._verdicts) >= _MAX_VERDICTS or len(self._verdicts) * len(snapshot.nodes) >= _MAX_NODE_VISITS:
+            return Verdict(reasons=["too many different pods are pending to evaluate all; run `kubectl vgpu why` for this one"])
         if placed_meanwhile(pod, claims, snapshot):
-            return ()
-        return self._reasons.setdefault(key, evaluate_pending(pod, claims, snapshot).reasons)
+            return Verdict()
+        return self._verdicts.setdefault(key, evaluate_pending(pod, claims, snapshot))
 
     def _key(self, pod: Document, claims: Sequence[Document]) -> str:
         """Returns a cache key with everything that a verdict depends on."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from itertools import chain, islice
 
@@ -22,11 +22,15 @@ _MAX_NODES = 20  # Only this many of the nodes on which deleting pods helps are 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemovalAdvice:
-    """The pods (`holders`) without which a pod fits at `place`. `cause` names a rollout, a termination or more important pods."""
+    """The pods (`holders`) without which a pod fits at `place`. `cause` names a rollout, a termination or more important pods.
+
+    With `is_main_cause`, the shortage is only a symptom of `cause`.
+    """
 
     place: str
     holders: tuple[str, ...]
     cause: str = ""
+    is_main_cause: bool = False
 
 
 def plan_removal(placement: Placement, view: NamespaceView | None = None) -> RemovalAdvice | None:
@@ -37,13 +41,14 @@ def plan_removal(placement: Placement, view: NamespaceView | None = None) -> Rem
     """
     pod = placement.pod
     if removal := _fewest(placement, lambda node: [_singletons(holder for holder in node.pods if holder.is_terminating)]):
-        return _advice(placement, *removal, f"it waits for terminating pods to release their GPUs: {listed(sorted(removal[1]))}")
+        cause = f"it waits for terminating pods to release their GPUs: {listed(sorted(removal[1]))}"
+        return replace(_advice(placement, *removal, cause), is_main_cause=True)
     if removal := _fewest(placement, lambda node: [_singletons(holder for holder in node.pods if precedes(holder, pod))]):
         is_enough, claims = placement.replaces_any_predecessor(), placement.claim_documents
         cause = explain_rollout(
             placement.document, list(removal[1]), view, lacks="room", is_one_pod_enough=is_enough, claims=claims
         )
-        return _advice(placement, *removal, cause)
+        return replace(_advice(placement, *removal, cause), is_main_cause=True)
     removal = _least_important(placement)
     if removal is None:
         return None

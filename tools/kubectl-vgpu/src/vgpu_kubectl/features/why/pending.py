@@ -27,6 +27,7 @@ from vgpu_kubectl.features.why.snapshot import Node, Snapshot, full_name
 from vgpu_kubectl.features.why.tenant import remedies, scheduler_message, smaller, taints
 from vgpu_kubectl.features.why.tenant.view import NamespaceView
 from vgpu_kubectl.model.events import scheduling_condition, scheduling_message
+from vgpu_kubectl.model.usability import is_generated, name_claim
 from vgpu_kubectl.output.lists import listed
 
 _KUEUE = "kueue.x-k8s.io/"
@@ -71,6 +72,19 @@ def evaluate_pending(pod: Document, claims: Sequence[Document], snapshot: Snapsh
     return replace(verdict, reasons=unknowns.without_permission_remark(reasons))
 
 
+def explain_retry(pod: Document, verdict: Verdict) -> list[str]:
+    """Explains a pod that fits although the scheduler found no room, as when it has counted another share twice.
+
+    Call it only if no other reason is known: a preemption or a blocked claim also keeps a pod that fits waiting.
+    """
+    if not verdict.fits or scheduler_message.NO_ROOM not in scheduling_message(pod):
+        return []
+    return [
+        "it fits now, although the scheduler found no room at its last attempt; "
+        "the scheduler usually retries within 30 s, and at the latest after six minutes"
+    ]
+
+
 def placed_meanwhile(pod: Document, claims: Sequence[Document], snapshot: Snapshot) -> str | None:
     """Returns the node on which the snapshot already has the pod or one of its claims, if any.
 
@@ -87,6 +101,8 @@ def explain_missing_claim(pod: Document, entry: str) -> str:
     """Explains an entry of `spec.resourceClaims` whose claim does not exist, or whose template does not."""
     reference = next(reference for reference in pod["spec"]["resourceClaims"] if reference["name"] == entry)
     claim = claim_names(pod)[entry]
+    if claim and not reference.get("resourceClaimName"):
+        return "the ResourceClaim that Kubernetes generated for it was deleted; if no new one appears, recreate the pod"
     missing = f"ResourceClaim {claim}" if claim else f"ResourceClaimTemplate {reference.get('resourceClaimTemplateName')}"
     remedy = "the webhook recreates it" if not claim and entry in generated_templates(pod["spec"]) else "create it"
     return f"its {missing} does not exist in the namespace {pod['metadata']['namespace']}; {remedy}"
@@ -97,10 +113,10 @@ def explain_unallocated(pod: Document, claims: Sequence[Document]) -> list[str]:
 
     Schedulers also write `spec.nodeName`. Only `managedFields` show whether the pod was created with it: a binding adds no entry.
     """
-    names = [name for claim in claims if (name := fields.mapping(claim, "metadata").get("name")) and not fields.allocation(claim)]
-    if not names:
+    unallocated = [claim for claim in claims if fields.mapping(claim, "metadata").get("name") and not fields.allocation(claim)]
+    if not unallocated:
         return []
-    fact, managers = f"its ResourceClaim {names[0]} is not allocated", fields.sequence(pod, "metadata", "managedFields")
+    fact, managers = f"{name_claim(pod, unallocated[0])} is not allocated", fields.sequence(pod, "metadata", "managedFields")
     bypass = "spec.nodeName bypasses the scheduler; recreate the pod without nodeName, or with a nodeSelector instead"
     if any("f:nodeName" in fields.mapping(manager, "fieldsV1", "f:spec") for manager in managers):
         return [f"{fact}, because {bypass}"]
@@ -126,9 +142,10 @@ def _explain_held_back(pod: Document, claims: Sequence[Document]) -> Iterator[st
             f"its schedulerName is {scheduler}, and no scheduler of that name has processed it; check that one is running, or "
             f"recreate the pod without schedulerName, which a mutating webhook may also have set{legacy}"
         )
-    for metadata in (claim.get("metadata") or {} for claim in claims):
-        if "deletionTimestamp" in metadata:
-            yield f"its ResourceClaim {metadata['name']} is being deleted, so no further pod can use it"
+    for claim in claims:
+        if "deletionTimestamp" in fields.mapping(claim, "metadata"):
+            remedy = "recreate the pod" if is_generated(pod, claim) else "create it again when its other pods have terminated"
+            yield f"{name_claim(pod, claim)} is being deleted, so no further pod can use it; {remedy}"
 
 
 def _explain_gates(pod: Document, gates: Sequence[str]) -> Iterator[str]:
@@ -235,7 +252,7 @@ def _evaluate_room(placement: Placement, view: NamespaceView | None, *, can_advi
         reasons[-1] += (
             f"; it {'may' if unchecked else 'would'} fit on {removal.place} without {', '.join(removal.holders)}{caveat}"
         )
-        reasons += filter(None, [removal.cause])
+        reasons = [removal.cause, *reasons] if removal.is_main_cause else [*reasons, *filter(None, [removal.cause])]
         holders = () if unchecked else removal.holders
         reasons += advice.explain_priority(placement, pod)
     reasons[1:1] = explain_stopped_plugins(placement, view.flags if view else ())  # only three reasons are printed

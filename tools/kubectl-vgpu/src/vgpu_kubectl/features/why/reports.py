@@ -35,14 +35,15 @@ def container_errors(pod: Document) -> list[str]:
 def causes_first(errors: Sequence[str], warnings: Sequence[str]) -> list[str]:
     """Orders the container errors and the warnings of a scheduled pod.
 
-    The driver's own Events and messages with a known meaning come first. The others, such as a back-off, are mostly symptoms.
+    The driver's own Events and messages with a known meaning come first, each after its meaning. The others, such as a back-off,
+    are mostly symptoms.
     """
     of_driver = [quote(warning) for warning in warnings if warning.startswith(_DRIVER_REASON_PREFIX)]
     messages = [warning.partition(": ")[2] for warning in warnings if warning.startswith(_DRIVER_REASON_PREFIX)]
     others = (sentence for sentence in (*errors, *map(quote, warnings)) if sentence not in of_driver)
     sentences = list(dict.fromkeys([*of_driver, *(_without_repetition(sentence, messages) for sentence in others)]))
     causes = [sentence for sentence in sentences if sentence in of_driver or explain_known_messages([sentence])]
-    explained = (text for cause in causes for text in (cause, *explain_known_messages([cause])))
+    explained = (text for cause in causes for text in (*explain_known_messages([cause]), cause))
     return list(dict.fromkeys([*explained, *sentences]))
 
 

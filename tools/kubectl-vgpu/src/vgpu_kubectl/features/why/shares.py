@@ -215,7 +215,7 @@ def _explain_unpublished(asked: RequestedDevices, devices: Sequence[PoolDevice])
             "device class gpu-manager, or time-slicing"
         )
     hints = {Kind.MIG: f"; enable dynamic MIG, or create instances in advance: {dynamic_mig.PAGE}", Kind.OTHER: ""}
-    return f"{who} needs {_wanted(asked)}, but no node publishes any{hints.get(asked.kind, ': run `kubectl vgpu doctor`')}"
+    return f"{who} needs {_wanted(asked)}, but no node publishes any{hints.get(asked.kind, '; run `kubectl vgpu doctor`')}"
 
 
 def _explain_never(asked: RequestedDevices, matching: _ByNode, placement: Placement, scope: str) -> list[str]:
@@ -271,7 +271,8 @@ def _shortage(request: Request, matching: _ByNode, placement: Placement) -> str:
     rooms = ((free, device) for node, device in usable for free in free_shares(node, [device], NO_HOLDERS, request.tolerations))
     free, device = max(rooms, key=lambda pair: pair[0])
     memory, cores = free.memory_bytes, free.cores_percent
-    fact = f"; the least allocated GPU has {format_quantity(memory)} and {cores} % left ({shown_place(device)})"
+    left = f"{format_quantity(memory)} and {cores} % left ({shown_place(device)})"
+    fact = f", but none has that free; the least allocated GPU has {left}"
     if memory < (asked.memory_bytes or _memory_bytes(device)):
         return fact
     ratio = int(device.capacities["cores"].total)

@@ -45,7 +45,7 @@ def most_troubled(pods: Sequence[Document]) -> Document:
 
 
 def summarize(kind: str, workload: Document, pods: Sequence[Document], explained: Document | None) -> str:
-    """Returns the sentences that precede the explanation of one of the workload's pods, or of one that was rejected."""
+    """Returns the sentences that follow the explanation of one of the workload's pods, or of one that was rejected."""
     name = f"{kind.lower()}/{workload['metadata']['name']}"
     subject = f"pod {explained['metadata']['name']}" if explained else "the next pod"
     wanted = workload["spec"].get("replicas") or fields.status(workload).get("desiredNumberScheduled")

@@ -12,7 +12,7 @@ from vgpu_kubectl.features.advice.taints import advice_for as advice_for
 from vgpu_kubectl.features.doctor.finding import Finding, good, join_names, note, wrong
 from vgpu_kubectl.model.cluster import DevicePluginNode, Gpu
 from vgpu_kubectl.model.documents import HELD, NodeResources
-from vgpu_kubectl.model.events import last_seen
+from vgpu_kubectl.model.events import NO_MODULE, explain_known_messages, last_seen
 from vgpu_kubectl.model.installed.workloads import PLUGINS, services_of
 from vgpu_kubectl.model.objects.conditions import is_true
 from vgpu_kubectl.model.objects.plugin_resources import resource_in_taint
@@ -93,7 +93,8 @@ def check_readiness(faults: Mapping[tuple[str, str], str]) -> Iterator[Finding]:
     for (node, service), fault in sorted(faults.items()):
         nodes[service, fault].append(node)
     for (service, fault), where in nodes.items():
-        advice = "follow the message, or look it up in docs/operate/troubleshooting.md"
+        general = "follow the message, or look it up in docs/operate/troubleshooting.md"
+        advice = NO_MODULE if NO_MODULE in explain_known_messages([fault]) else general
         yield wrong(f"{service} on {join_names(where)} is not ready: {fault}", advice)
 
 

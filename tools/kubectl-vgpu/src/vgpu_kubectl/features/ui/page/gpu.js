@@ -103,7 +103,7 @@ function chartsOf({ trend }) {
     .flatMap(([name, values]) => [element('p', {}, name), fillChart(makeChart(), name, values)]);
 }
 
-function lentMib(gpu) {
+export function lentMib(gpu) {
   return total(gpu.parts.map((part) => part.memory_borrowed_mib ?? 0));
 }
 

@@ -1,7 +1,7 @@
 // Shows the nodes with their GPUs. Every node has its space and its heading, but only those near the viewport have bars.
 import { keepOneStop } from './arrows.js';
 import { arrange, element, write } from './elements.js';
-import { fillCounted, fillGpu, isMig, makeCounted, makeGpu, oversubscriptionOf } from './gpu.js';
+import { fillCounted, fillGpu, isMig, lentMib, makeCounted, makeGpu, oversubscriptionOf } from './gpu.js';
 import { count, memory } from './policy/amounts.js';
 import { total } from './policy/bars.js';
 import { countFree, isUnhealthy } from './policy/search.js';
@@ -72,9 +72,11 @@ function summarise({ gpus, resources }) {
   for (const { model } of gpus) models.set(model, (models.get(model) ?? 0) + 1);
   const names = [...models].map(([model, number]) => `${number} × ${model.replace(/^NVIDIA /, '') || 'GPU'}`).join(', ');
   const migs = total(gpus.map((gpu) => gpu.mig_devices ?? 0));
-  const word = gpus.some((gpu) => gpu.is_memory_oversubscribed && gpu.available_mib) ? 'allocatable' : 'free';
+  const lent = total(gpus.map(lentMib));
+  const word = lent || gpus.some((gpu) => gpu.is_memory_oversubscribed && gpu.available_mib) ? 'allocatable' : 'free';
+  const room = `${freeOf(gpus, resources)} ${word}${lent ? `, ${memory(lent)} lent` : ''}`;
   const dynamic = gpus.some((gpu) => gpu.dynamic_mig) && 'dynamic MIG';
-  return [`${freeOf(gpus, resources)} ${word}`, names, dynamic, migs && count(migs, 'MIG device')].filter(Boolean).join(' · ');
+  return [room, names, dynamic, migs && count(migs, 'MIG device')].filter(Boolean).join(' · ');
 }
 
 function oversubscription({ gpus }) {

@@ -1,6 +1,7 @@
 """Explains what a Terminating pod waits for. Pure.
 
-Source: kubelet stops the containers, unprepares the claims, and only then reports the containers' exit and the final phase.
+Source: kubelet stops the containers, unprepares the claims, and only then reports the final phase. So without dra-plugin, a pod
+with a claim stays Terminating, and only a forced deletion ends it. That is offered only if nothing uses the claim any more.
 """
 
 from __future__ import annotations
@@ -14,20 +15,26 @@ from vgpu_kube.documents import Document
 from vgpu_kubectl.model.events import latest_warnings, written_at
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.model.usability import running_containers
+from vgpu_kubectl.output.commands import DELETE_TIMEOUT
 
 # While a shrink is pending, kubelet retries, and dra-plugin repeats its Event every minute.
 _REPEATED_WITHIN = timedelta(minutes=5)
+_NORMAL_DELAY = timedelta(minutes=1)  # after the grace period
 _SURVIVOR_REASONS = ("FailedKillPod", "VgpuClaimStillInUse")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeObstacles:
-    """The faults of kubelet and the driver on the pod's node. `shrink` explains a companion pod's pending shrink."""
+    """The faults of kubelet and the driver on the pod's node. `shrink` explains a companion pod's pending shrink.
+
+    `has_running_target` is true for a companion pod whose share another pod still uses.
+    """
 
     node_fault: str = ""
     driver_faults: Sequence[str] = ()
     shrink: Sequence[str] = ()
     survivors: Sequence[str] = ()  # from `explain_survivors`
+    has_running_target: bool = False
 
 
 def explain_termination(pod: Document, claims: Iterable[Document], around: NodeObstacles, *, now: datetime) -> list[str]:
@@ -38,6 +45,11 @@ def explain_termination(pod: Document, claims: Iterable[Document], around: NodeO
     if finalizers := metadata.get("finalizers"):
         reasons.append(f"it stays Terminating until its finalizers are removed by their controllers: {', '.join(finalizers)}")
     return reasons or ["it is Terminating, and nothing is known to block that"]
+
+
+def without_outdated_kills(pod: Document, events: Iterable[Document]) -> Iterable[Document]:
+    """Omits the failures to kill the pod if its containers have exited since, as at a reboot."""
+    return (event for event in events if event.get("reason") != "FailedKillPod") if _has_exited(pod) else events
 
 
 def explain_survivors(events: Iterable[Document], *, now: datetime) -> list[str]:
@@ -55,6 +67,11 @@ def recent_events(claim: Document, events: Iterable[Document], *, now: datetime)
     return [event for event in named if _is_recent(event, now)]
 
 
+def _has_exited(pod: Document) -> bool:
+    """Returns whether kubelet reports the pod's containers, and none of them as running."""
+    return any(fields.container_statuses(pod)) and not running_containers(pod)
+
+
 def _is_recent(event: Document, now: datetime) -> bool:
     return not written_at(event) or now - datetime.fromisoformat(written_at(event)) < _REPEATED_WITHIN
 
@@ -63,12 +80,29 @@ def _explain_kubelet(pod: Document, claims: Iterable[Document], around: NodeObst
     node, deadline = pod["spec"]["nodeName"], pod["metadata"]["deletionTimestamp"]
     if around.node_fault:
         return [f"it stays Terminating until kubelet confirms its exit, but {around.node_fault}"]
-    held = ", ".join(claim["metadata"]["name"] for claim in claims if allocation_results(claim))
-    if held and around.driver_faults:
-        return [f"it stays Terminating until dra-plugin unprepares its claim {held}", *around.driver_faults]
+    has_gpu = any(map(allocation_results, claims))
+    if has_gpu and around.driver_faults:
+        cause, *details = around.driver_faults
+        return ["it stays Terminating until dra-plugin releases its GPU", cause, *_explain_force(pod, around), *details]
     if around.shrink or around.survivors:
         return [*around.shrink, *around.survivors]
     if (running := running_containers(pod)) and now < datetime.fromisoformat(deadline):
         return [f"it is Terminating, and waits for container {', '.join(running)} to exit; its grace period ends at {deadline}"]
-    unprepare = f" and dra-plugin to unprepare its claim {held}" if held else ""
-    return [f"it is Terminating, and waits for kubelet to stop it{unprepare}; if that lasts, see kubelet's log on {node}"]
+    if not has_gpu:
+        return [f"it is Terminating, and waits for kubelet to stop it; if that lasts, see kubelet's log on {node}"]
+    is_overdue = now - datetime.fromisoformat(deadline) > _NORMAL_DELAY
+    return [
+        "it is Terminating, and waits for kubelet to stop it and dra-plugin to release its GPU; "
+        f"if that lasts, an administrator finds the cause with `kubectl vgpu doctor {node}`, or in kubelet's log",
+        *(_explain_force(pod, around) if is_overdue else ()),
+    ]
+
+
+def _explain_force(pod: Document, around: NodeObstacles) -> list[str]:
+    """Returns how to end the pod without dra-plugin. It has a command only if kubelet reports that no container runs."""
+    if around.has_running_target or around.shrink or around.survivors:
+        return list(around.survivors)
+    if not _has_exited(pod):
+        return [f"you can force its deletion once `crictl ps` on {pod['spec']['nodeName']} shows that its containers have exited"]
+    command = f"`kubectl delete pod/{pod['metadata']['name']} -n {pod['metadata']['namespace']} {DELETE_TIMEOUT} --force`"
+    return [f"none of its containers runs, so you can force its deletion, which also lets a drain continue: {command}"]

@@ -142,7 +142,21 @@ def explain_excess(
         return [cause, rollouts.explain_rollout(pod, names, view, lacks="quota", is_one_pod_enough=is_enough, claims=claims)]
     is_possible = all(excess.requested <= excess.limit for excess in found)
     general = f"{'stop or shrink other pods, or ' * is_possible}ask an administrator to raise the limit"
-    return [cause, "; otherwise ".join([*_shrink(found, pod, claims, view), *_share_instead(found, pod, view), general])]
+    remedy = "; otherwise ".join([*_shrink(found, pod, claims, view), *_share_instead(found, pod, view), general])
+    return [cause, remedy, *(_explain_overtaking(found, pod, view) if is_possible else ())]
+
+
+def _explain_overtaking(found: Sequence[Excess], pod: Document, view: NamespaceView) -> Iterator[str]:
+    """Names the smaller pods that were created after the pod, and have started. Neither a budget nor a quota saves up room."""
+    created = pod["metadata"].get("creationTimestamp")
+    others = (other["metadata"] for other in view.pods())
+    later = {other["name"] for other in others if created and other.get("creationTimestamp", "") > created}
+    smaller_pods = {name for excess in found for name, amount in excess.holders.items() if amount < excess.requested}
+    if names := sorted(later & smaller_pods):
+        yield (
+            f"smaller pods that were created after it have passed it: {listed(names)}; a pod that fits never waits for a larger "
+            "one, whatever its priority; to let it start, submit no more of them until enough have ended"
+        )
 
 
 def _for_each_replica(excess: Excess, pod: Document, view: NamespaceView) -> int:
