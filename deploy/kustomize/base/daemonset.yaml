@@ -126,6 +126,7 @@ spec:
             # The socket on which kubelet says which devices it has given to a container.
             - {name: kubelet-pod-resources, mountPath: /var/lib/kubelet/pod-resources, readOnly: true}
             - {name: cdi, mountPath: /var/run/cdi}
+            # A separate file system below it stays writable: Kubernetes has no recursive read-only mount with propagation.
             - {name: driver-usr, mountPath: /driver-root/usr, readOnly: true, mountPropagation: HostToContainer}
             # Recursive, because much is mounted below these two, such as /dev/shm and each controller of cgroup v1.
             - {name: dev, mountPath: /dev, readOnly: true, recursiveReadOnly: IfPossible}

@@ -38,7 +38,8 @@ async def list_containers(kubelet: PeerSocket, *, deadline_s: float) -> tuple[Co
 async def get_containers(kubelet: PeerSocket, *, namespace: str, pod: str, deadline_s: float) -> tuple[ContainerDevices, ...]:
     """Returns the containers of one pod, or none if kubelet does not know it.
 
-    Unlike `list_containers`, it cannot make a kubelet before 1.38 allocate a device plugin's device twice.
+    Unlike `list_containers`, it cannot make a kubelet before 1.38 allocate a device plugin's device twice. That needs
+    another pod's exit and a List during one Allocate call, and ends when one of the two pods is recreated.
     Source: kubernetes#137534.
 
     Raises:
