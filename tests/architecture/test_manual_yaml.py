@@ -71,7 +71,7 @@ def test_a_setting_renders(setting: str) -> None:
 def test_a_helm_command_renders_alone_or_on_the_recommended_installation(verb: str, values: str) -> None:
     installed = ["--set=platform=generic,sharesOnly=true"] if verb == "upgrade" else []
 
-    assert len(COMMANDS) > 10
+    assert ("install", "platform=generic,sharesOnly=true") in COMMANDS
     assert "kind: DaemonSet" in helm("template", "vgpu", CHART, "--kube-version=1.37.2", *installed, f"--set={values}")
 
 
