@@ -68,6 +68,13 @@ def apply(namespace: Namespace, document: Object, *options: str) -> str:
     return subprocess.run(command, input=json.dumps(document), capture_output=True, text=True, check=False).stderr
 
 
+def test_request_below_its_limit_is_told_about_the_maximum_in_a_pod_and_in_a_deployment(namespace: Namespace) -> None:
+    burst = box() | {"resources": {"requests": {MEMORY: "1Gi"}, "limits": {MEMORY: "6Gi"}}}
+
+    for document in (pod("burst", burst), deployment(burst)):
+        assert f"{MEMORY}: 1Gi and manager.nvidia.com/max-memory: 6Gi" in apply(namespace, document, "--dry-run=server")
+
+
 def test_pod_runs_with_its_share_and_can_be_applied_again_and_resized(namespace: Namespace) -> None:
     document = pod("short", box(memory="1.5Gi"), box("pair", memory="500Mi", cores=30, count=2))
 
