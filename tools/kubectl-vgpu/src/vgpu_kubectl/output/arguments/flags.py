@@ -6,6 +6,7 @@ import argparse
 from collections.abc import Sequence
 
 # Source: `kubectl options`. They bypass argparse, where they would make abbreviations such as --s and --u ambiguous.
+# --request-timeout is accepted, but has no effect on requests through `kubectl proxy`.
 _WITH_VALUE = (
     *("--as", "--as-group", "--as-uid", "--as-user-extra", "--user", "--username", "--password", "--token"),
     *("--cluster", "--server", "-s", "--proxy-url", "--tls-server-name", "--request-timeout", "--cache-dir", "--kuberc"),
