@@ -1,4 +1,4 @@
-"""Helm 3 and 4 upgrade the last release's chart to this one and roll back, under running pods."""
+"""Helm 3 and 4 upgrade the last release's chart to this one and roll back, under running pods and a loan."""
 
 from __future__ import annotations
 
@@ -15,15 +15,18 @@ from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
 from vgpu_state import __version__
+from vgpu_testkit.cluster.one_node.borrowing import PROGRAM
 from vgpu_testkit.cluster.vgpu import releases
-from vgpu_testkit.cluster.vgpu.pods import SCRIPT, SLEEP, Box, Namespace, only, pod, slices_in
+from vgpu_testkit.cluster.vgpu.pods import SCRIPT, SLEEP, TEMPLATES, Box, Namespace, claim_spec, only, pod, request, slices_in
 from vgpu_testkit.cluster.vgpu.releases import NAMESPACE, SIMULATED_GPU_SETUP, SIMULATED_NODE, Release
 from vgpu_testkit.cluster.vgpu.webhook import converts_short_form
 from vgpu_testkit.compatibility import release as last_release
 from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.helm import CHART
+from vgpu_testkit.messages import Mentions
 from vgpu_testkit.node.mig_driver import MigDriver
 from vgpu_testkit.sharing import config, mps, time_slicing
+from vgpu_testkit.used_machine.scene import IMAGE
 
 LIMITS = [Slice(memory_bytes=4 * GIB, cores_percent=20)]
 MIG_GPU = 7
@@ -31,6 +34,7 @@ VALUES = (
     SIMULATED_NODE,
     SIMULATED_GPU_SETUP,
     "--set=webhook.replicas=1,podLabels.team=gpu,components.gpu-setup=true,components.mps=true",
+    "--set=components.borrowing=true,selfTest.memory=8Gi",  # 8Gi do not fit beside the loan
     '--set-json=draPlugin.extraArgs=["--feature-gates=DynamicMIG=true"]',
 )
 
@@ -58,6 +62,8 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(
     release, wait = Release(cluster, major), "--wait=legacy" if major == 4 else "--wait"  # vgpu-mps is updated on deletion
     release.helm("install", old_chart, "--create-namespace", wait, *VALUES)
     _wait_active(workloads, last_release.VERSION)
+    borrower = _run_borrower(workloads)
+    loan = _loan(workloads, borrower)
     old, old_devices = _run_share(workloads), _run_devices(workloads)
     before, written = {old: _state(workloads, old)}, _written_by_webhook(cluster)
     set_up = _set_up(workloads, old_devices)
@@ -68,6 +74,8 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(
     assert {name: _state(workloads, name) for name in before} == before
     assert _set_up(workloads, old_devices) == set_up
     assert _written_by_webhook(cluster) == written
+    assert release.helm("test", "--logs") == Mentions("PASS  above-limit")
+    assert _loan(workloads, borrower) == loan
     kubectl(cluster, "label", "pod", old, "upgraded=true")
     _release_devices(workloads, old_devices)
     new, new_devices = _run_share(workloads), _run_devices(workloads)
@@ -80,6 +88,7 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(
     assert {name: _state(workloads, name) for name in before} == before
     assert _set_up(workloads, new_devices) == set_up
     assert _written_by_webhook(cluster) == written
+    assert _loan(workloads, borrower) == loan
     _release_devices(workloads, new_devices)
     assert _request_of(workloads, _run_share(workloads)) == "vgpu/spread-1"
 
@@ -103,6 +112,29 @@ def _run_share(workloads: Namespace) -> str:
     return name
 
 
+def _run_borrower(workloads: Namespace) -> str:
+    """A pod that holds 74000 MiB with a share of 4Gi, on the GPU that the scheduler tries first.
+
+    It leaves enough compute there for the self-test, but not for the other shares.
+    """
+    api, spec = workloads.vgpu.cluster.api, claim_spec(only(request("gpu", memory="4Gi", cores="90"), "minor == 0"))
+    maximum = {"annotations": {"manager.nvidia.com/max-memory": "78Gi"}}
+    api.create(TEMPLATES, {"metadata": {"name": "borrower"}, "spec": {"metadata": maximum, "spec": spec}})
+    document = pod({"resourceClaimTemplateName": "borrower"})
+    document["spec"]["containers"][0] |= {"image": IMAGE, "command": ["python", "-c", PROGRAM, "74000"], "stdin": True}
+    name = workloads.run(document)
+    wait_until(lambda: "holds" in api.log("default", name), "the borrower has allocated")
+    assert api.log("default", name) == Mentions("holds 74000 of 79872")
+    return name
+
+
+def _loan(workloads: Namespace, name: str) -> Object:
+    """The borrower's container, after a new process in it has registered and has seen the maximum as its limit."""
+    assert workloads.inside(name, "python", "-c", PROGRAM, "0") == Mentions("holds 300 of 79872")
+    (status,) = workloads.pod(name)["status"]["containerStatuses"]
+    return {"container": status["containerID"], "state": status["state"]}
+
+
 def _request_of(workloads: Namespace, name: str) -> str:
     (result,) = workloads.claim_of(name)["status"]["allocation"]["devices"]["results"]
     return result["request"]
@@ -114,7 +146,7 @@ def _run_devices(workloads: Namespace) -> str:
     requests.append(only({"name": "mig", "exactly": {"deviceClassName": "mig-manager"}}, "profile == '1g.10gb'"))
     entries = [config(time_slicing("Long"), "sliced"), config(mps(), "served")]
     used = workloads.template({"devices": {"requests": requests, "config": entries}})
-    name = workloads.run(pod(used, *(Box(name=request["name"], uses=(request["name"],), script=SLEEP) for request in requests)))
+    name = workloads.run(pod(used, *(Box(name=asked["name"], uses=(asked["name"],), script=SLEEP) for asked in requests)))
     assert _changes(workloads) == (1, ["Long"], 1)
     return name
 
@@ -142,7 +174,7 @@ def _set_up(workloads: Namespace, name: str) -> Object:
 
 def _wait_active(workloads: Namespace, version: str) -> None:
     """Waits until the four services that roll out have only pods of this version, with the label from the first values."""
-    pods = f"/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=app.kubernetes.io/name notin (vgpu-mps,vgpu-library)"
+    pods = f"/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=app.kubernetes.io/name notin (vgpu-mps,vgpu-library,vgpu-test)"
 
     def running() -> list[tuple[str, str]]:
         found = workloads.vgpu.cluster.api.get(pods.replace(" ", "+"))["items"]
