@@ -44,6 +44,8 @@ _RELEASE = os.environ.get("K8S") or DEFAULT_RELEASE
 collect_ignore = ["test_preemption.py", "test_prefixed_capacity.py"] if _RELEASE < "1.38" else ["test_without_counters.py"]
 if _RELEASE < "1.37":  # DeviceTaintRules are off by default
     collect_ignore.append("test_preemption_control.py")
+if _RELEASE != "1.37":  # only its scheduler counts a share twice for as long as it waits for a binding condition
+    collect_ignore.append("test_counted_twice.py")
 
 # With `--dist loadgroup`, a process runs a group's modules in this order, and then takes the next group. Long groups come first.
 # A group keeps modules together that share a cluster or an installation. One that discards the installation follows those that
@@ -62,7 +64,7 @@ _GROUPS = {
     "transport": "kubectl_transport",
     "switching": "switching",  # it waits twice for five minutes, in which the others can work
     "control-plane": "admission slice_rules extension_admission webhook_claims webhook_warnings webhook_migration "
-    "manual_examples write_policies why_oracle mig_layouts packing placeholders waiting_pods max_memory",
+    "manual_examples write_policies why_oracle mig_layouts packing placeholders waiting_pods counted_twice max_memory",
     "processes": "assignment_modes rolling vgpu_kills pool_modes restore startup_taint small_shares",
 }
 # Each of these is a group by itself. It takes minutes, so the other processes would be idle if it started last. Modules with a

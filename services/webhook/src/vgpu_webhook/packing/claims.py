@@ -44,8 +44,10 @@ class ClaimGrouping:
             return True
         if (pod := await find_pod(self._cluster.api, namespace, owner)) is None:
             return False
-        entries, gpu_claims = fields.sequence(pod, "spec", "resourceClaims"), 0
-        for entry in entries if len(entries) > MOST_CLAIMS else ():
+        if len(entries := fields.sequence(pod, "spec", "resourceClaims")) <= MOST_CLAIMS:
+            return True
+        gpu_claims = 0
+        for entry in entries:
             spec = await self._cluster.find_claim_spec(namespace, entry)
             gpu_claims += spec is None or may_get_gpus(self._cluster.read_requests(spec))
             if gpu_claims > MOST_CLAIMS:
