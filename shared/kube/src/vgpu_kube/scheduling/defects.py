@@ -3,6 +3,10 @@
 tests/schedulers shows each of them in the real allocator.
 
 Source: k8s.io/dynamic-resource-allocation, structured/internal: `allocateDevice` and `distinctAttributeConstraint`.
+
+Two more cannot be avoided by a claim's form. After a failed PreBind, 1.37 can allocate one device to two claims
+(kubernetes#143450); dra-plugin then prepares only the first. By its source, the scheduler before 1.36.4 confuses the shared
+counters of two drivers that one pod uses.
 """
 
 from __future__ import annotations
