@@ -170,6 +170,38 @@ def test_short_form_is_packed_like_a_claim(site: Site) -> None:
     assert site.api.get(f"{site.pods}/{pod['metadata']['name']}")["metadata"]["labels"][_LABEL] == "binpack"
 
 
+def test_pod_whose_last_container_cannot_fit_is_rejected_without_a_search_of_its_small_shares(site: Site) -> None:
+    """In the containers' order, the scheduler would try 7¹² placements of the small shares, and report that it has timed out."""
+    site.add_nodes("a")
+    site.allocate(request("gpu-manager"))
+    pod = create_retrying(site.api, site.pods, _with_counts(site, *[1] * 12, 8))
+
+    path = f"{site.pods}/{pod['metadata']['name']}"
+    rejected = site.api.wait_for(path, lambda found: "nodes are available" in str(found["status"]), timeout_s=TIMEOUT_S)
+
+    assert "1 cannot allocate all claims" in rejected["status"]["conditions"][0]["message"]
+    assert pod["spec"]["resourceClaims"][0]["name"] == "c12"
+
+
+@pytest.mark.parametrize(("containers", "keeps_preferences"), [(2, True), (4, False)])
+def test_topology_preferences_end_above_two_claims(site: Site, containers: int, keeps_preferences: bool) -> None:
+    site.add_nodes("a")
+
+    site.place(pod := _with_counts(site, *[2] * containers))
+
+    statuses = site.api.get(f"{site.pods}/{pod['metadata']['name']}")["status"]["resourceClaimStatuses"]
+    claims = [site.api.get(f"{site.claims}/{status['resourceClaimName']}") for status in statuses]
+    has_alternatives = ["firstAvailable" in claim["spec"]["devices"]["requests"][0] for claim in claims]
+    assert has_alternatives == [keeps_preferences and site.has_preferences] * containers
+
+
+def _with_counts(site: Site, *counts: int) -> Object:
+    """Returns a pod with a container for each count, which requests so many small shares."""
+    limits = [{"manager.nvidia.com/memory": "1Gi", "manager.nvidia.com/count": count} for count in counts]
+    containers = [{"name": f"c{number}", "image": "none", "resources": {"limits": own}} for number, own in enumerate(limits)]
+    return site.pod(containers=containers, resourceClaims=[])
+
+
 def _short_form(site: Site, annotations: Object, **spec: Object) -> Object:
     container = {"name": "main", "image": "none", "resources": {"limits": {"manager.nvidia.com/memory": "8Gi"}}}
     pod = site.pod(policy="none", containers=[container], resourceClaims=[], **spec)
