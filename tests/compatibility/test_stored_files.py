@@ -8,8 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_daemon.kernel.procfs import ProcessIdentity
 from vgpu_device.mps.plans import DaemonPlan, decode_plans
 from vgpu_dra.borrowing.policy import peaks
+from vgpu_dra.partitions import registered
 from vgpu_dra.pools import policy
 from vgpu_dra.tree import pod_lists
 from vgpu_dra.tree.spec_content import decode_shared_spec
@@ -36,6 +38,7 @@ from vgpu_testkit.compatibility.scenarios import (
     RESIZE,
     SET_UP,
     SHARE,
+    TRAIN,
 )
 
 COMMITS = sorted(file.stem for file in snapshots.STORED.glob("*.yaml"))
@@ -67,6 +70,7 @@ def _read(node: Path, claim: Manifest, name: str) -> bytes:
         ("ratios.json", policy.SCHEMA),
         ("device-kinds.json", policy.KINDS_SCHEMA),
         ("reserved-memory.json", peaks.SCHEMA),
+        ("registered-processes.json", registered.SCHEMA),
         ("history.json", history_format.SCHEMA),
         ("vgpu.config", vgpu_config._VERSION),
     ],
@@ -214,6 +218,12 @@ def test_reserved_memory_1_has_its_gpu(stored: Path) -> None:
     raw = (stored / "ccac9aa0/etc/vgpu-manager/reserved-memory.json").read_bytes()
 
     assert peaks.decode_peaks(raw) == {f"{GPU}0": 8 * GIB}
+
+
+def test_registered_processes_1_has_its_process(stored: Path) -> None:
+    raw = (stored / "f7a0d8df/etc/vgpu-manager/registered-processes.json").read_bytes()
+
+    assert registered.decode_processes(raw) == {TRAIN.runtime_id: [ProcessIdentity(pid=4_000_000, started_ticks=1000)]}
 
 
 @pytest.mark.parametrize(("name", "claims"), [("shared.vgpu", [SHARE, MIXED]), ("shared.gpu", [MIXED])])

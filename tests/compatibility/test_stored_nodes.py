@@ -48,6 +48,7 @@ NODES = {
     "f46af77": ([SHARE, SET_UP], [TRAIN], []),
     "c7e05a3": ([MIXED], [SERVE], []),
     "ccac9aa0": ([BORROWER], [TRAIN], []),
+    "f7a0d8df": ([BORROWER], [TRAIN], []),
 }
 
 
