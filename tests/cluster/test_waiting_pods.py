@@ -12,7 +12,16 @@ from vgpu_dra.rules import PublishRules, Ratios
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
-from vgpu_testkit.cluster.fan_out import MEMORY_BUDGET, add_idle_node, create_job, label_namespace, pod_with, run_pods
+from vgpu_testkit.cluster.fan_out import (
+    MEMORY_BUDGET,
+    WORKLOADS,
+    add_idle_node,
+    create_job,
+    label_namespace,
+    pod_with,
+    run_pods,
+    workload,
+)
 from vgpu_testkit.cluster.packing import DRA, TIMEOUT_S, Site, new_site
 from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu.webhook import two_webhooks
@@ -59,6 +68,25 @@ def _wait_bound(site: Site, count: int) -> list[Object]:
     return site.api.wait_for(path, lambda pods: len(pods["items"]) == count, timeout_s=TIMEOUT_S)["items"]
 
 
+def _add_workload(site: Site, resource: str, replicas: int) -> str:
+    """Returns the path of a new workload whose pods request 1Gi. It is named after its resource."""
+    collection = f"{WORKLOADS[resource]}/namespaces/{site.name}/{resource}"
+    site.api.create(collection, workload(resource, resource, pod_with(site, {_MEMORY: "1Gi"})["spec"], replicas=replicas))
+    return f"{collection}/{resource}"
+
+
+def _wait_denied(site: Site, name: str, reason: str, text: str) -> None:
+    events = f"/api/v1/namespaces/{site.name}/events?fieldSelector=involvedObject.name={name},reason={reason}"
+    site.api.wait_for(events, lambda found: any(text in event["message"] for event in found["items"]), timeout_s=TIMEOUT_S)
+
+
+def _add_waiting_pods(site: Site, count: int) -> None:
+    """Creates pods without a controller. Returns when the full budget has denied the claim of the last."""
+    for pod in (pods := [pod_with(site, {_MEMORY: "1Gi"}) for _ in range(count)]):
+        create_retrying(site.api, site.pods, pod)
+    _wait_denied(site, pods[-1]["metadata"]["name"], "FailedResourceClaimCreation", "is limited to")
+
+
 def _count_allocated(site: Site, *, since: str, claims: int) -> list[int]:
     """Returns the number of allocated claims after each change, until that many have been deleted."""
     allocated, counts, deleted = set(), [], 0
@@ -83,6 +111,24 @@ def test_job_with_room_for_two_of_its_twenty_pods_completes_within_the_budget(si
     site.api.wait_for(job, lambda found: found["status"].get("succeeded") == 20, timeout_s=TIMEOUT_S)
     assert max(_count_allocated(site, since=since, claims=20)) == 2
     assert any("manager.nvidia.com/retry" in pod["metadata"]["annotations"] for pod in site.api.get(site.pods)["items"])
+
+
+def test_burst_behind_a_long_queue_stays_in_its_controllers_until_the_queue_is_shorter(site: Site) -> None:
+    _set_budget(site, 1)
+    site.place(pod_with(site, {_MEMORY: "1Gi"}))
+    _add_waiting_pods(site, 70)
+
+    replicas = {"jobs": 4, "replicasets": 4, "statefulsets": 1}  # A StatefulSet's second pod waits until the first is ready.
+    paths = [_add_workload(site, resource, count) for resource, count in replicas.items()]
+    for name in replicas:
+        _wait_denied(site, name, "FailedCreate", "exceeded quota (the GPU budget")
+    assert len(site.api.get(site.pods)["items"]) == 71
+
+    site.api.delete(f"{site.pods}?labelSelector=!app&gracePeriodSeconds=0")
+    label_namespace(site, {MEMORY_BUDGET: "9Gi"})
+    _wait_bound(site, 9)
+    for path in paths:
+        site.api.delete(f"{path}?propagationPolicy=Background")
 
 
 def test_raised_budget_starts_pods_by_priority_and_age_and_a_removed_one_starts_all(site: Site) -> None:
