@@ -171,7 +171,7 @@ def test_unknown_argument_starts_nothing(checkout, argument, message):
 
 def test_every_target_of_a_step_exists(checkout):
     checkout.run("--full")
-    called = {word for call in checkout.calls() for word in re.sub(r"--\S+|[A-Z_]+=.*", "", call).split()}
+    called = {word for call in checkout.calls() for word in re.sub(r"--\S+|[A-Z0-9_]+=.*", "", call).split()}
 
     assert "test-vm" in called
     assert called - set(re.findall(r"(?m)^([a-z-]+):", (ROOT / "Makefile").read_text())) == set()

@@ -32,7 +32,7 @@ def test_minimum_kubernetes_release_is_the_oldest_tested_one_and_stays_pinned() 
 
 
 def test_tested_allocators_are_built() -> None:
-    built = {f"1.{minor}" for minor in _found(r" v0\.(\S+)", "tests/schedulers/releases.sum")}
+    built = {f"1.{minor}" for minor in _found(r"dynamic-resource-allocation v0\.([\d.]+) ", "tests/schedulers/*.sum")}
 
     assert _tested("The scheduler's DRA allocator of") == built
 

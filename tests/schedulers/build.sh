@@ -3,13 +3,13 @@
 #
 # A whole scheduler takes minutes to build. So each allocator is compiled against the libraries that `make cluster` has left in
 # Go's cache, which takes seconds. The packages cel and resourceclaim come from that release too.
-# K8S=1.38 adds that release's allocator. It needs its own libraries, and Go 1.27.
+# K8S=1.38 adds the allocator that 1.38.mod pins. It takes minutes at first, because it needs its own libraries and Go 1.27.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 output=$here/../../build/schedulers
 export CGO_ENABLED=0 GOFLAGS="-buildvcs=false -mod=mod"
 
-wanted="${K8S:-} $(cat "$here"/{*.go,build.sh,releases.sum} "$here"/../cluster/*.mod | sha256sum)"
+wanted="${K8S:-} $(cat "$here"/{*.go,*.mod,build.sh,releases.sum} "$here"/../cluster/go.mod | sha256sum)"
 [ "$(cat "$output/BUILT" 2>/dev/null)" != "$wanted" ] || exit 0
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -46,8 +46,9 @@ while read -r _ version _; do
   build "$version" until_1_37.go
 done <"$here/releases.sum"
 if [ "${K8S:-}" = 1.38 ]; then
-  cp "$here/../cluster/1.38.mod" go.mod
-  cp "$here/../cluster/1.38.sum" go.sum
-  build "$(go list -m -f '{{.Replace.Version}}' "$module")" since_1_38.go
+  cp "$here/1.38.mod" go.mod
+  cp "$here/1.38.sum" go.sum
+  export GOTOOLCHAIN=go1.27.3 GOGC=400
+  build "$(go list -m -f '{{.Version}}' "$module")" since_1_38.go
 fi
 echo "$wanted" >"$output/BUILT"

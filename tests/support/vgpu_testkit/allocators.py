@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 
 _ROOT = Path(__file__).parents[3]
-_PINS = ["tests/schedulers/releases.sum", *(["tests/cluster/1.38.sum"] if os.environ.get("K8S") == "1.38" else [])]
+_PINS = ["tests/schedulers/releases.sum", *(["tests/schedulers/1.38.sum"] if os.environ.get("K8S") == "1.38" else [])]
 
 PROGRAMS = _ROOT / "build/schedulers"
 VERSIONS = [
