@@ -63,15 +63,11 @@ class ControlPlane:
         self._programs, self._stack = programs, stack
         self._client_limits = {"qps": client_qps, "burst": 2 * client_qps} if client_qps else {}
         self._processes: dict[str, ClusterProcess] = {}
+        self._ports: dict[str, int] = {}
         self.api_port = free_port()
         for name in ("admin", "kube-controller-manager", "kube-scheduler"):
             self.kubeconfig(name).write_text(config.kubeconfig(certificates, name, f"https://127.0.0.1:{self.api_port}"))
-        self.api = Api(
-            self.api_port,
-            authority=str(certificates.authority),
-            certificate=str(certificates.certificate("admin")),
-            key=str(certificates.key("admin")),
-        )
+        self.api = self._as_admin(self.api_port)
 
     def kubeconfig(self, name: str) -> Path:
         return self.root / f"{name}.kubeconfig"
@@ -86,6 +82,10 @@ class ControlPlane:
         if (pid := process.pid) is None:
             raise ClusterFailed(f"{name} has exited\n{process.log_tail()}")
         return pid
+
+    def metrics(self, name: str) -> str:
+        """Returns the Prometheus metrics of a Kubernetes component."""
+        return self._as_admin(self._ports[name]).call("GET", "/metrics")
 
     def start(self, stored: Iterable[Object]) -> None:
         """Returns when pods can be created."""
@@ -116,6 +116,10 @@ class ControlPlane:
         arguments = (f"KUBECONFIG={self.kubeconfig(kubeconfig)}", sys.executable, *component.arguments)
         self._launch(replace(component, arguments=arguments), Path("/usr/bin/env")).wait_healthy()
 
+    def _as_admin(self, port: int) -> Api:
+        files = self.certificates
+        return Api(port, authority=str(files.authority), certificate=str(files.certificate("admin")), key=str(files.key("admin")))
+
     def _run(self, *components: Component) -> None:
         for process in [self._launch(one, self._programs.folder / one.name) for one in components]:
             process.wait_healthy()
@@ -123,6 +127,7 @@ class ControlPlane:
     def _launch(self, component: Component, program: Path) -> ClusterProcess:
         process = ClusterProcess(component, program=program, log=self.root / f"{component.name}.log", namespace=_Host())
         self._processes[component.name] = process
+        self._ports[component.name] = component.port
         self._stack.callback(process.kill)
         process.launch()
         return process

@@ -26,6 +26,8 @@ _CASES = {
     "large_scheduling.py hints --nodes 5 --pods 2 --shares-only --patient": "to a pod without a GPU, %: at most 5. Measured: ",
     "large_scheduling.py settings --nodes 10 --pods 1": "ExistingPods: scheduler CPU per pod: a share N ms, no GPU N ms",
     "large_scheduling.py queue --nodes 10 --pods 5 --rates 0 2": "5 Pending pods, 2 updates a second: a new pod waits N s",
+    "waiting_pods.py retries --pods 2 --ends 1 --prepare-s 0": "Target for the ratio of attempts: at most 2. Measured: N",
+    "waiting_pods.py search --rounds 1": "Target for the highest ratio of CPU times: at most 2. Measured: N",
     "mig_share_cost.py --nodes 20": "| Half full | N ms | N ms | N |",
     "mig_search.py --cases 4 --nodes 2": "| Admitted, on 2 nodes | ",
     "budget_fan_out.py --pods 3 --seconds 0.1 --rounds 1": "Target for the ratio: at most 1.2. Measured: N",
