@@ -129,7 +129,7 @@ def test_borrower_runs_through_updates_until_a_program_needs_its_memory(node: On
             assert media.grow_to(1024) == 1024
             import_build(node, builds.assemble(tmp_path / "next", "next"))
             node.paste(manual.step_with(_MAINTENANCE, "helm upgrade vgpu"))
-            assert node.paste(manual.step_with(_MAINTENANCE, "helm test")) == Mentions("borrowed", "enforcement was not tested")
+            assert node.paste(manual.step_with(_MAINTENANCE, "helm test")) == Mentions("borrowers", "enforcement was not tested")
             apply(node, [newcomer])
             node.wait_ready("newcomer")
             llm.wait_for_limit(2194)
