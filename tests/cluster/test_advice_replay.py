@@ -1,7 +1,7 @@
 """Replays the random clusters of `test_followed_advice.py` with the real scheduler, controllers, webhook and kubectl.
 
-The nodes have no kubelet, so `why` and `recommend` read the model. Their commands run on the real cluster, with the user's
-role, and so do those that `resize` prints there. VGPU_REPLAY_CASES=N replays N cases of each kind.
+The nodes have no kubelet, so advice that needs usage reads the model. Its commands run on the real cluster, with the user's
+role, and so do those that `resize` and `why` print there. VGPU_REPLAY_CASES=N replays N cases of each kind.
 """
 
 from __future__ import annotations
@@ -22,9 +22,10 @@ from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.advice import documents
-from vgpu_testkit.advice.clusters import random_cluster
+from vgpu_testkit.advice.clusters import ROLLING, oversized_cluster, random_cluster
 from vgpu_testkit.advice.model import OWN_NAMESPACE, Model, Pod, Service
 from vgpu_testkit.advice.view import commands_in, run_plugin, run_with
+from vgpu_testkit.advice.words import strategy_edits_in
 from vgpu_testkit.cluster.vgpu.webhook import webhook
 
 _DRA = "/apis/resource.k8s.io/v1"
@@ -64,10 +65,10 @@ def _seeds(*, is_tenant: bool, has_room: bool) -> Iterator[int]:
 class _Replay:
     """A model's cluster, in namespaces of its own. `names` has the real name of each of the model's running pods."""
 
-    def __init__(self, cluster: Cluster, model: Model, seed: int, stack: ExitStack) -> None:
+    def __init__(self, cluster: Cluster, model: Model, name: str, stack: ExitStack) -> None:
         self.names: dict[str, str] = {}
         self._cluster, self._api, self._model, self._stack = cluster, cluster.api, model, stack
-        self._namespaces = {OWN_NAMESPACE: f"replay-{seed}", "team-b": f"replay-{seed}-b"}
+        self._namespaces = {OWN_NAMESPACE: f"replay-{name}", "team-b": f"replay-{name}-b"}
         self._user = ["--as=jane"] if model.is_tenant else []
 
     def start(self) -> None:
@@ -95,12 +96,31 @@ class _Replay:
         printed = ""
         for command, _ in commands_in(text):
             before = self.running()
-            words = [self.names.get(word, self._namespaces.get(word, word)) for word in shlex.split(command)]
-            output = self._resize(words) if words[1] == "vgpu" else self._edit(words)
-            print(f"$ {command}\n{output}")
+            output = self.run(command)
             assert all(now >= then for now, then in zip(self.running(), before, strict=True)), f"{command} has stopped a replica"
             printed += output + self.follow(output)
         return printed
+
+    def run(self, command: str) -> str:
+        words = [self.names.get(word, self._namespaces.get(word, word)) for word in shlex.split(command)]
+        output = self._run_plugin(words) if words[1] == "vgpu" else self._edit(words)
+        print(f"$ {command}\n{output}")
+        return output
+
+    def follow_stalled_rollouts(self) -> bool:
+        """Sets the strategy that `why` names for each Deployment with a pod that waits. Returns whether no pod waits."""
+        waiting = [service for service in self._model.services if not self._has_settled(service)]
+        for service in (service for service in waiting if service.has_deployment):
+            for command in strategy_edits_in(self.run(f"kubectl vgpu why Deployment/{service.name}"), service.name):
+                self.run(command)
+        return not waiting
+
+    def sizes(self, service: Service) -> list[str]:
+        """Returns the memory that the scheduler has allocated to each pod of the service."""
+        root = f"{_DRA}/namespaces/{self._namespaces[service.namespace]}/resourceclaims"
+        names = (pod["status"]["resourceClaimStatuses"][0]["resourceClaimName"] for pod in self._pods(service))
+        results = (self._api.get(f"{root}/{name}")["status"]["allocation"]["devices"]["results"][0] for name in names)
+        return [result["consumedCapacity"]["memory"] for result in results]
 
     def running(self) -> list[int]:
         return [sum(pod["status"]["phase"] == "Running" for pod in self._pods(service)) for service in self._model.services]
@@ -115,7 +135,10 @@ class _Replay:
         self._stack.callback(kubelet.result)
         self._stack.callback(stopped.set)
 
-    def _resize(self, words: list[str]) -> str:
+    def _has_settled(self, service: Service) -> bool:
+        return [pod["status"]["phase"] for pod in self._pods(service)] == ["Running"] * service.replicas
+
+    def _run_plugin(self, words: list[str]) -> str:
         flags = [f"--kubeconfig={self._cluster.admin_kubeconfig}", *self._user]
         with open_api(flags, namespace=self._namespaces[OWN_NAMESPACE], program=str(self._cluster.kubectl)) as api:
             api.kubectl_flags = ()
@@ -206,7 +229,7 @@ def test_printed_commands_keep_every_replica_and_grow_a_share_that_has_room(
     print(f"seed {seed}\n{answer}")
 
     with ExitStack() as stack:
-        replay = _Replay(cluster, model, 2 * seed + has_room, stack)
+        replay = _Replay(cluster, model, str(2 * seed + has_room), stack)
         replay.start()
 
         printed = replay.follow(answer)
@@ -214,3 +237,31 @@ def test_printed_commands_keep_every_replica_and_grow_a_share_that_has_room(
 
     assert (f"pod/{replay.names[pod.name]} resized" in printed) == has_room
     assert has_room or ("no room on GPU" in printed) == is_tenant, "only a tenant must ask the scheduler"
+
+
+def _is_pair_of_rolling_updates(model: Model) -> bool:
+    deployments = [service for service in model.services if service.has_deployment]
+    return len(model.cards) == 1 and [(service.replicas, service.strategy) for service in deployments] == [(1, ROLLING)] * 2
+
+
+@pytest.mark.parametrize(("is_tenant", "has_waiting_pod"), [(False, False), (True, True)])
+def test_commands_and_words_on_a_full_card_end_with_all_pods_running(
+    cluster: Cluster, is_tenant: bool, has_waiting_pod: bool
+) -> None:
+    """Both rollouts stall, and each one's new pod could take the room that the other releases."""
+    models = ((seed, oversized_cluster(seed, has_waiting_pod=has_waiting_pod)) for seed in count())
+    seed, model = next(pair for pair in models if pair[1].is_tenant == is_tenant and _is_pair_of_rolling_updates(pair[1]))
+    answer = run_plugin(model, "kubectl vgpu recommend")
+    advised = {model.service(command).name: command.rpartition("=")[2] for command, _ in commands_in(answer)}
+    print(f"seed {seed}\n{answer}")
+
+    with ExitStack() as stack:
+        replay = _Replay(cluster, model, f"full-{seed}", stack)
+        replay.start()
+        replay.follow(answer)
+        assert replay.running() == [1, 1] + [0] * has_waiting_pod
+
+        wait_until(replay.follow_stalled_rollouts, "all pods run", timeout_s=_TIMEOUT_S)
+
+        assert len(advised) == 2
+        assert {name: replay.sizes(model.service(name)) for name in advised} == {name: [size] for name, size in advised.items()}
