@@ -224,10 +224,9 @@ def _add_changes(commands: _Commands, cluster: argparse.ArgumentParser) -> None:
         add("--cores", type=resize_arguments.parse_cores_percent, required=required, help="total percent of the GPU's compute")
         add("--image", help="the companion pod's image, with sh and sleep (default: the container's image)")
     resize.add_argument("--reset", action="store_true", help="return to the size of the pod's own claims")
-    for added in (resize, detach):
-        added.add_argument(
-            "--force", action="store_true", help="go ahead even if the container uses more GPU memory than remains"
-        )
+    meaning = "go ahead even if the container uses more GPU memory than remains"
+    resize.add_argument("--force", action="store_true", help=f"{meaning}, or if a borrower uses the memory that it adds")
+    detach.add_argument("--force", action="store_true", help=meaning)
 
 
 def _change_options(cluster: argparse.ArgumentParser) -> argparse.ArgumentParser:

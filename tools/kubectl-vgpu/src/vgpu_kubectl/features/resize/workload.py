@@ -1,4 +1,7 @@
-"""Resizes the pods of a workload, one after another. A pod that cannot change keeps its size, and the others go ahead."""
+"""Resizes the pods of a workload, one after another. A pod that cannot change keeps its size, and the others go ahead.
+
+A dry run checks each pod by itself, so it does not notice that two of them need the same room.
+"""
 
 from __future__ import annotations
 

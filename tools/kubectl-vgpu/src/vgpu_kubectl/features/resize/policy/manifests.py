@@ -1,4 +1,7 @@
-"""The ResourceClaim of an extension, and the companion pod that holds it. Both have the same name."""
+"""The ResourceClaim of an extension, and the companion pod that holds it. Both have the same name.
+
+Users can apply them from `--dry-run -o yaml`. They fit only one pod, whose UID they contain, and need their ownerReferences.
+"""
 
 from __future__ import annotations
 
