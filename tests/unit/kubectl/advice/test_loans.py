@@ -108,3 +108,13 @@ def test_successor_in_the_place_of_a_stopped_pod_endangers_no_loan(model):
     text, _ = plugin(model, "recommend")
 
     assert (text, STOPS_BORROWER in text) == (Mentions("in deployment/media, set"), False)
+
+
+@pytest.mark.parametrize("model", ["administrator"], indirect=True)
+def test_waiting_pod_gets_no_command_for_a_share_of_lent_memory(model):
+    media = deploy(model, "media", 7500, 500)
+    assert plugin(model, f"why {media.name}")[1] == [Mentions("kubectl set resources deployment/media")]
+
+    borrow(model, 5000)
+
+    assert plugin(model, f"why {media.name}") == (Mentions("in deployment/media, set", STOPS_BORROWER), [])

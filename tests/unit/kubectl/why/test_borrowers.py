@@ -269,6 +269,14 @@ def test_stopped_borrower_learns_why_and_no_probe_is_blamed(tenant, has_restarte
     assert [reason for reason in rest if "livenessProbe" in reason] == []
 
 
+def test_stop_does_not_hide_a_present_denial(scene):
+    scene.was_killed(120)
+    scene.event(borrowing.REASON_STOPPED, STOPPED, 119)
+    scene.report(unreserved_gib=1, at_memory_limit_s=60)
+
+    assert "\n".join(scene.why()[:3]) == Mentions("has reached its GPU memory limit", RESERVED, "container main was killed")
+
+
 def test_stopped_borrower_of_a_failed_pod_learns_why(tenant):
     tenant.was_killed(120)
     tenant.status |= {"ready": False, "state": tenant.status.pop("lastState")}

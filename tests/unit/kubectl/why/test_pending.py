@@ -73,7 +73,7 @@ def test_update_that_needs_the_room_of_two_predecessors_names_both() -> None:
         of_workload(pod_for("new", limits={SHARED: "2"}), "2"), [], snapshot_of([], [], [node({SHARED: "2"})], pods)
     )
 
-    assert found.reasons[0] == Mentions("predecessor default/a, default/b")
+    assert str(found.reasons[0]) == Mentions("predecessor default/a, default/b")
 
 
 def test_terminating_holder_is_preferred() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import re
 from collections.abc import Iterator, Sequence
+from functools import partial
 
 from rich.console import RenderableType
 
@@ -12,6 +13,7 @@ from vgpu_kubectl.features.diagnosis.node import RUNNING
 from vgpu_kubectl.features.diagnosis.pod import Diagnosis, diagnose
 from vgpu_kubectl.features.diagnosis.workload import diagnose_workload
 from vgpu_kubectl.output.commands import add_flags
+from vgpu_kubectl.output.explanation import rewrite
 from vgpu_kubectl.output.prose import as_sentence, lay_out
 from vgpu_kubectl.output.terminal.answer import CommandResult
 from vgpu_kubectl.transport.api import Api
@@ -25,7 +27,7 @@ def why(options: argparse.Namespace, api: Api) -> CommandResult:
     """Returns the reasons, the cause first, and the measurements. The text has three reasons, and the document has all."""
     kind, _, name = options.pod.rpartition("/")
     pod, diagnosis = diagnose_workload(api, kind, name) if kind else (name, diagnose(api, name))
-    reasons = [add_flags(reason, api.kubectl_flags) for reason in diagnosis.reasons]
+    reasons = [rewrite(reason, partial(add_flags, flags=api.kubectl_flags)) for reason in diagnosis.reasons]
     document: dict[str, object]
     document = {"phase": diagnosis.phase, "node": diagnosis.node}
     if diagnosis.verdict is not None:
@@ -35,7 +37,7 @@ def why(options: argparse.Namespace, api: Api) -> CommandResult:
     if kind:
         document = {"pod": pod, **document}
     shown = _show(diagnosis, _with_subject(reasons, pod) if kind and pod else reasons)
-    return CommandResult(document={**document, "reasons": reasons}, shown=list(shown))
+    return CommandResult(document={**document, "reasons": list(map(str, reasons))}, shown=list(shown))
 
 
 def _with_subject(reasons: Sequence[str], pod: str) -> list[str]:

@@ -1,6 +1,7 @@
 """Lays out explanations so that they can be read at a glance: one fact on each line, and each command on its own. Pure.
 
 An explanation is a text of clauses that "; " separates, with its commands in backticks. That form is the one in `-o json`.
+An `Explanation` also has them as values.
 """
 
 from __future__ import annotations
@@ -10,6 +11,8 @@ from collections.abc import Iterator
 
 from rich.console import RenderableType
 from rich.text import Text
+
+from vgpu_kubectl.output.explanation import Explanation, Step
 
 _QUOTE = "Kubernetes reports: "
 _TOKEN = re.compile(r"`[^`]*`|[(){}]|; ")
@@ -22,21 +25,34 @@ _OPEN_END = re.compile(r"(?:[.:?]|docs/\S+|://\S+)$")
 def lay_out(explanation: str) -> list[RenderableType]:
     """Returns the lines of an explanation. All but the first are indented."""
     lines: list[RenderableType] = []
-    for clause in _clauses(explanation):
-        own, quote, quoted = clause.partition(_QUOTE)
-        *parts, rest = _COMMAND.split(own)
-        for text, command in zip(parts[::2], parts[1::2], strict=True):
-            lines += [_indented(f"{_capitalized(text)}:", lines)] if text else []
-            lines.append(Text(f"    {command}", no_wrap=True, overflow="ignore"))  # A line break would make a copy fail.
-        rest = rest.lstrip(", ") if parts else _capitalized(rest)
-        if rest or quote:
-            lines.append(_indented(f"{rest}{quote}{quoted}" if quote else _ended(rest), lines))
+    for part in explanation.clauses if isinstance(explanation, Explanation) else (explanation,):
+        if isinstance(part, Step):
+            lines += [_indented(f"{_capitalized(part.text)}:", lines), *map(_command_line, part.commands)]
+        else:
+            _add_text(part, lines)
     return lines
 
 
 def as_sentence(clause: str) -> str:
     """Returns the clause with a capital and a period. A name keeps its case, and a link at the end stays whole."""
     return _ended(_capitalized(clause))
+
+
+def _add_text(text: str, lines: list[RenderableType]) -> None:
+    """Adds the lines of a text whose clauses and commands must be found by their punctuation."""
+    for clause in _clauses(text):
+        own, quote, quoted = clause.partition(_QUOTE)
+        *parts, rest = _COMMAND.split(own)
+        for lead, command in zip(parts[::2], parts[1::2], strict=True):
+            lines += [_indented(f"{_capitalized(lead)}:", lines)] if lead else []
+            lines.append(_command_line(command))
+        rest = rest.lstrip(", ") if parts else _capitalized(rest)
+        if rest or quote:
+            lines.append(_indented(f"{rest}{quote}{quoted}" if quote else _ended(rest), lines))
+
+
+def _command_line(command: str) -> Text:
+    return Text(f"    {command}", no_wrap=True, overflow="ignore")  # A line break would make a copy fail.
 
 
 def _clauses(explanation: str) -> Iterator[str]:

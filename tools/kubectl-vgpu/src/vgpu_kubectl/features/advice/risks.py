@@ -13,6 +13,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.model.installed.managers import find_manager
+from vgpu_kubectl.output.explanation import Explanation, Step
 
 _TAKEN = "if a pending pod of any namespace takes"
 OUTAGE = f"a running pod stops first, and {_TAKEN} its GPU, that replica is down until a GPU is free again"
@@ -53,10 +54,14 @@ def name_competitors(risk: str, competitors: Sequence[str]) -> str:
 
 
 def format_with_risk(edit: str, risk: str, command: str) -> str:
-    """Joins the edit, its risk and its command to one clause. The last two may be empty."""
-    if risk:
-        edit = f"{edit}; risk: {risk}{'; if you accept that' if command else ''}"
-    return f"{edit}: `{command}`" if command else edit
+    """Works like `explain_with_risk`, but returns plain text."""
+    return str(explain_with_risk(edit, risk, command))
+
+
+def explain_with_risk(edit: str, risk: str, command: str) -> Explanation:
+    """Returns the edit, its risk and its command as one explanation. The last two may be empty."""
+    *clauses, last = [edit, f"risk: {risk}", *["if you accept that"] * bool(command)] if risk else [edit]
+    return Explanation(*clauses, Step(last, (command,)) if command else last)
 
 
 def _waits_for_gpu(pod: Document) -> bool:

@@ -23,6 +23,7 @@ from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.events import last_seen
 from vgpu_kubectl.model.objects.containers import explain_kill, is_oom_kill
+from vgpu_kubectl.output.explanation import Explanation
 from vgpu_kubectl.output.lists import listed
 from vgpu_state.objects import borrowing
 from vgpu_state.usage import NEAR_LIMIT_PERCENT, DeviceUsage, NodeUsage
@@ -95,7 +96,7 @@ def explain_denial(container: Container, error: OutOfMemory | None, happened: st
         *(clause for obstacle in obstacles for clause in obstacle.facts),
     ]
     settings = [f"or change the engine's settings: {error.setting}"] if error and error.setting else []
-    return ["; ".join(facts), "; ".join([*(obstacle.remedy for obstacle in obstacles), *settings, f"see {borrowing.PAGE}"])]
+    return [Explanation(*facts), Explanation(*(obstacle.remedy for obstacle in obstacles), *settings, f"see {borrowing.PAGE}")]
 
 
 def _message_between(container: Container, reason: str, start: datetime, end: datetime) -> list[str]:

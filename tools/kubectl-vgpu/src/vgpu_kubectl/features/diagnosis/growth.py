@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 
@@ -15,13 +15,14 @@ from vgpu_kubectl.features.resize.keeping import plan_keeping, totals_to_keep
 from vgpu_kubectl.features.resize.lookup import find_replicas
 from vgpu_kubectl.features.resize.policy.edits import Replicas, has_outgrown
 from vgpu_kubectl.features.resize.policy.target import Share, Target
-from vgpu_kubectl.features.sizing.changes import written_memory_bytes
+from vgpu_kubectl.features.sizing.changes import LastingChange, written_memory_bytes
 from vgpu_kubectl.features.sizing.facts import Facts
 from vgpu_kubectl.features.sizing.lasting import find_controller
 from vgpu_kubectl.features.sizing.peaks import usage_of
 from vgpu_kubectl.features.sizing.sizes import Size
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.services import read_uses
+from vgpu_kubectl.output.explanation import Explanation, Step
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden
 from vgpu_state.usage import NEAR_LIMIT_PERCENT
@@ -42,16 +43,18 @@ def explain_growth(  # noqa: PLR0913
     adviser = Adviser(Facts(api, target.namespace), replicas, target, share.use, growing)
     steps = [adviser.grow(own, replace(own.limit, memory_bytes=size_bytes), least_bytes) for own in small]
     if blocked := next((step for step in steps if not step.command), None):
-        edit = [f"for a new pod, {blocked.edit.clause}"] if blocked.edit else []
+        edit = [_with_lead("for a new pod", blocked.edit)] if blocked.edit else []
         verdict = [] if edit and not blocked.remedies else ["it needs more room first, or must use less memory"]
-        yield "; ".join([lead, *blocked.clauses, *verdict, *blocked.remedies, *edit])
+        yield Explanation(lead, *blocked.clauses, *verdict, *blocked.remedies, *edit)
         yield from explain_outgrown_manifest(api, pod, container)
         return
     clauses = dict.fromkeys(clause for step in steps for clause in step.clauses)
-    commands = _format_commands(step.command for step in steps)
-    yield "; ".join([lead, *clauses, f"resize it, which restarts nothing, and changes nothing if it fails: {commands}"])
+    commands = tuple(step.command for step in steps)
+    yield Explanation(lead, *clauses, Step("resize it, which restarts nothing, and changes nothing if it fails", commands))
     if replicas.controller:
-        yield f"the new size ends with the pod; `resize` then prints the edit of {replicas.controller} that keeps it"
+        yield Explanation(
+            "the new size ends with the pod", f"`resize` then prints the edit of {replicas.controller} that keeps it"
+        )
 
 
 def explain_outgrown_manifest(api: Api, pod: Document, container: str) -> Iterator[str]:
@@ -66,14 +69,12 @@ def explain_outgrown_manifest(api: Api, pod: Document, container: str) -> Iterat
     if not has_outgrown(largest, peak_bytes, manifest_bytes):
         return
     keeping = plan_keeping(facts, replicas, target, totals_to_keep(replicas, container, largest.limit.memory_bytes))
-    steps = [f"to keep this size, {keeping.edit.clause}"] if keeping.edit else keeping.obstacles
-    yield "; ".join(
-        [
-            f"the next pod of {replicas.controller} gets only {format_quantity(manifest_bytes)} from its manifest",
-            f"container {container} was resized to {format_quantity(largest.limit.memory_bytes)}, "
-            f"and has used {format_quantity(peak_bytes)}",
-            *(steps or [f"to keep this size, first resize the other replicas: {_format_commands(keeping.resizes)}"]),
-        ]
+    steps: list[str | Step] = [_with_lead("to keep this size", keeping.edit)] if keeping.edit else [*keeping.obstacles]
+    size, peak = format_quantity(largest.limit.memory_bytes), format_quantity(peak_bytes)
+    yield Explanation(
+        f"the next pod of {replicas.controller} gets only {format_quantity(manifest_bytes)} from its manifest",
+        f"container {container} was resized to {size}, and has used {peak}",
+        *(steps or [Step("to keep this size, first resize the other replicas", tuple(keeping.resizes))]),
     )
 
 
@@ -104,5 +105,5 @@ def _has_extensions(api: Api, pod: Document) -> bool:
     return False
 
 
-def _format_commands(commands: Iterable[str]) -> str:
-    return " and ".join(f"`{command}`" for command in commands)
+def _with_lead(lead: str, change: LastingChange) -> str:
+    return replace(change, edit=f"{lead}, {change.edit}").clause

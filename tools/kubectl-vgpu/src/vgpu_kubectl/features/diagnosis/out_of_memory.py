@@ -31,6 +31,7 @@ from vgpu_kubectl.features.why.bound.cuda_errors import OutOfMemory
 from vgpu_kubectl.features.why.bound.engine_errors import find_error, may_be_ollama
 from vgpu_kubectl.model.amounts import format_gib, format_quantity
 from vgpu_kubectl.model.services import pod_path
+from vgpu_kubectl.output.explanation import Explanation
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed
 
@@ -135,7 +136,7 @@ def _explain_error(container: Container, error: OutOfMemory, happened: str) -> I
         return
     yield from borrowing.explain_unavailable(container)
     size, *others = _explain_size(container, error, share)
-    yield f"{size}; or change the engine's settings: {error.setting}" if error.setting else size
+    yield Explanation(size, f"or change the engine's settings: {error.setting}") if error.setting else size
     yield from others
 
 

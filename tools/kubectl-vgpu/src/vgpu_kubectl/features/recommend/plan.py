@@ -149,7 +149,7 @@ def is_only_stop(findings: tuple[Finding, ...], actions: Sequence[Action]) -> bo
 
 
 def _has_outgrown_claim(held: ObservedAllocation) -> bool:
-    return has_outgrown(held.share, held.use and held.use.memory_peak_bytes)
+    return has_outgrown(held.share, held.use.memory_peak_bytes if held.use else None)
 
 
 def _largest_by_container(needs: Iterable[tuple[ObservedAllocation, Size]]) -> dict[str, Size]:

@@ -2,7 +2,8 @@
 
 **The rule: advice states facts, and predicts nothing.** A printed command cannot stop a running pod by mistake, and a smaller
 size is never below what the pods have used. Only the real scheduler decides whether a size fits. `kubectl vgpu resize` asks it,
-and changes nothing if it says no.
+and changes nothing if it says no. No edit is named that stops a pod for a size that none holds. A remedy that cannot be a command
+is in words, with the pods that it could affect, such as the borrowers that `loans` finds.
 
 For example, the only pod of deployment/llm has filled its share of 8Gi:
 
@@ -13,6 +14,6 @@ For example, the only pod of deployment/llm has filled its share of 8Gi:
    until the new one is ready, so the edit is a command. For a StatefulSet it would be words, with the risk.
 
 Had the pod used only 3Gi, `peaks` would give the floor of 4Gi, from all pods that the edit changes. `replicas` finds these.
-`resize.advice` takes these steps for all three commands. Only `facts` and `lasting` do I/O. Tests accept only the commands in
-`vgpu_testkit.advice.shapes`, which has the reason why each is safe.
+`resize.advice` and `resize.keeping` take these steps for all three commands. Only `facts` and `lasting` do I/O. Tests accept only
+the commands in `vgpu_testkit.advice.shapes`, which has the reason why each is safe.
 """

@@ -67,7 +67,7 @@ class LastingChange:
     @property
     def clause(self) -> str:
         """The edit with its risk and its command, without `first`."""
-        return risks.format_with_risk(self.edit, self.risk, self.command)
+        return risks.explain_with_risk(self.edit, self.risk, self.command)
 
 
 def plan_change(

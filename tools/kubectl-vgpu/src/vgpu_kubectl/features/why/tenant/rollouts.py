@@ -24,8 +24,10 @@ from vgpu_kubectl.features.why.snapshot import full_name, read_pod
 from vgpu_kubectl.features.why.tenant.view import NamespaceView, requested_by, share_containers
 from vgpu_kubectl.features.why.unknowns import unchecked_rules
 from vgpu_kubectl.model.amounts import format_quantity
+from vgpu_kubectl.output.explanation import Explanation
 from vgpu_kubectl.output.lists import listed
 
+_OTHERWISE = "make room, or undo the update"
 _RECREATE = "use the strategy Recreate, which stops all old pods at once"
 _ONE_AT_A_TIME = {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}
 
@@ -46,15 +48,15 @@ def explain_rollout(  # noqa: PLR0913
     workload = read_pod(pod).workload
     stall = f"the rolling update of {workload} has no {lacks} for the new pod beside its predecessor {listed(sorted(old))}"
     if view is None:
-        return f"{stall}; `kubectl vgpu why` checks whether another strategy completes it"
+        return Explanation(stall, "`kubectl vgpu why` checks whether another strategy completes it")
     if _keeps_old_pods(view):
         remedy = _objection(pod, claims, view) or _stop_old_pods(pod, claims, view, is_one_pod_enough=is_one_pod_enough)
     elif _has_stopped_enough(pod, view):
         edit = f"{_RECREATE}, because the present one stops no further pod until a new one is ready"
         remedy = _objection(pod, claims, view) or _format(pod, claims, view, edit, "")
     else:
-        remedy = "its strategy already lets it stop old pods first; if that does not complete it, make room, or undo the update"
-    return f"{stall}; {remedy}"
+        remedy = Explanation("its strategy already lets it stop old pods first", f"if that does not complete it, {_OTHERWISE}")
+    return Explanation(stall, remedy)
 
 
 def explain_by_requests(pod: Document, claims: Sequence[Document], view: NamespaceView, *, lacks: str) -> str:
@@ -88,15 +90,14 @@ def _has_stopped_enough(pod: Document, view: NamespaceView) -> bool:
 def _objection(pod: Document, claims: Sequence[Document], view: NamespaceView) -> str:
     """Returns why the old pods must keep running, or ""."""
     if not all(view.makes_room(old, pod, claims) for old in _running_predecessors(pod, view)):
-        return (
-            "an old pod does not hold all that the new one needs, so stopping it first could leave neither running; "
-            "resize the old pods to the new size, make room, or undo the update"
+        return Explanation(
+            "an old pod does not hold all that the new one needs, so stopping it first could leave neither running",
+            f"resize the old pods to the new size, {_OTHERWISE}",
         )
     peak_bytes = max((peak.memory_bytes for name in share_containers(pod) for peak in view.peaks_of(pod, name)), default=0)
     if peak_bytes > _largest_bytes(requested_by(pod, claims)):
-        return (
-            f"an old pod has used {format_quantity(peak_bytes)}, which the new share does not hold; raise it, or undo the update"
-        )
+        fact = f"an old pod has used {format_quantity(peak_bytes)}, which the new share does not hold"
+        return Explanation(fact, "raise it, or undo the update")
     return ""
 
 
@@ -110,9 +111,9 @@ def _stop_old_pods(pod: Document, claims: Sequence[Document], view: NamespaceVie
     if kind == "Deployment" and not (is_one_pod_enough and has_all):
         edit = f"{_RECREATE}, because with maxSurge: 0 one stopped pod may not free enough"
     elif (fits := _fits_in_place(pod, claims, view) if is_one_pod_enough else None) is False:
-        return (
-            "the new pod does not fit in the place of each old one, so stopping one first could leave neither running; "
-            "lower its other requests, make room, or undo the update"
+        return Explanation(
+            "the new pod does not fit in the place of each old one, so stopping one first could leave neither running",
+            f"lower its other requests, {_OTHERWISE}",
         )
     elif fits and is_known and _is_large_enough(pod, claims, view) and not view.competitors(pod):
         patch = json.dumps({"spec": {field: _ONE_AT_A_TIME}}, separators=(",", ":"))
