@@ -177,7 +177,7 @@ def test_pod_whose_last_container_cannot_fit_is_rejected_without_a_search_of_its
     pod = create_retrying(site.api, site.pods, _with_counts(site, *[1] * 12, 8))
 
     path = f"{site.pods}/{pod['metadata']['name']}"
-    rejected = site.api.wait_for(path, lambda found: "nodes are available" in str(found["status"]), timeout_s=TIMEOUT_S)
+    rejected = site.api.wait_for(path, lambda found: " allocate " in str(found["status"]), timeout_s=TIMEOUT_S)
 
     assert "1 cannot allocate all claims" in rejected["status"]["conditions"][0]["message"]
     assert pod["spec"]["resourceClaims"][0]["name"] == "c12"
