@@ -24,7 +24,7 @@ from vgpu_daemon import run
 from vgpu_dra.metrics import Metrics
 from vgpu_dra.slices.api import ApiSlices
 from vgpu_dra.slices.wakeup import SchedulerWakeup
-from vgpu_kube.allocation import Allocation, parse_allocation
+from vgpu_kube.allocation import Allocation, parse_allocation, reserved_pods
 from vgpu_kube.connection import KubeApi, connect
 from vgpu_kube.pods import short_form
 from vgpu_kube.requests.topology import TOPOLOGY_POLICY
@@ -37,6 +37,7 @@ from vgpu_placement.trace import DEFAULT_NODE, GPUS_PER_NODE, Pod, Size
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE, find_programs
 from vgpu_simulator.polling import wait_until
+from vgpu_state.claims import PodRef
 from vgpu_state.ids import NodeName
 from vgpu_testkit.kubectl.scheduling import claim_for, share
 
@@ -48,6 +49,7 @@ _TEMPLATES = CLAIMS.replace("resourceclaims", "resourceclaimtemplates")
 _NAMES = (f"pod-{number:05}" for number in count())
 _QUIET_S = 3.0  # longer than dra-plugin's interval between two annotations
 
+_Prepare = Callable[[Allocation, tuple[PodRef, ...]], None]
 _Shares = Sequence[tuple[int, int]]
 """The number of GPUs and the GiB on each, for each container."""
 
@@ -135,35 +137,34 @@ async def _compare_retries(plane: ControlPlane, options: argparse.Namespace) -> 
     wakeup = SchedulerWakeup(ApiSlices(api, NodeName(documents.node_name(0))), Metrics())
     try:
         async with run.background_tasks({"wake-up": wakeup.serve()}):
-            without = await _count_attempts(plane, lambda _: None, options)
-            annotated = await _count_attempts(plane, wakeup.note_allocation, options)
+            without = await _count_attempts(plane, lambda _allocation, _pods: None, options)
+            annotated = await _count_attempts(plane, wakeup.note_claim, options)
     finally:
         await api.close()
     print(f"{options.pods} waiting shares, {options.ends} pods end and start: {annotated} attempts, and {without} as in 0.9.0")
     print(targets.at_most("the ratio of attempts", annotated / without, target=_TARGET_RATIO))
 
 
-async def _count_attempts(plane: ControlPlane, prepare: Callable[[Allocation], None], options: argparse.Namespace) -> int:
+async def _count_attempts(plane: ControlPlane, prepare: _Prepare, options: argparse.Namespace) -> int:
     """Lets the scheduler become idle after each start. That is the worst case, because a pod is queued only once at a time."""
     first = last = await _idle_attempts(plane)
     for _ in range(options.ends):
-        allocation = await asyncio.to_thread(_replace_pod, plane)
+        claim = await asyncio.to_thread(_replace_pod, plane)
         await asyncio.sleep(options.prepare_s)
-        prepare(allocation)
+        prepare(parse_allocation(claim, expected_uid=claim["metadata"]["uid"]), reserved_pods(claim))
         last = await _idle_attempts(plane)
     return last - first
 
 
-def _replace_pod(plane: ControlPlane) -> Allocation:
-    """Deletes a bound pod, adds a waiting one, and returns the allocation of the pod that gets the room."""
+def _replace_pod(plane: ControlPlane) -> Object:
+    """Deletes a bound pod, adds a waiting one, and returns the claim of the pod that gets the room."""
     path = f"{PODS}?fieldSelector=spec.nodeName!="
     bound = [pod["metadata"]["name"] for pod in plane.api.get(path)["items"]]
     plane.api.delete(f"{PODS}/{bound[0]}", grace_s=0)
     pods = plane.api.wait_for(path, lambda found: len(found["items"]) == len(bound), timeout_s=300)["items"]
     (status,) = next(pod for pod in pods if pod["metadata"]["name"] not in bound)["status"]["resourceClaimStatuses"]
     _add_share(plane)
-    claim = plane.api.get(f"{CLAIMS}/{status['resourceClaimName']}")
-    return parse_allocation(claim, expected_uid=claim["metadata"]["uid"])
+    return plane.api.get(f"{CLAIMS}/{status['resourceClaimName']}")
 
 
 def _add_share(plane: ControlPlane) -> None:

@@ -90,7 +90,7 @@ def test_drained_gpu_loses_its_pods_gets_no_new_ones_and_comes_back(namespace: N
         for reference in written
         if (reference["resource"], reference.get("subresource")) != ("resourceclaims", "status")
     ]  # usage
-    written = [reference for reference in written if reference["resource"] != "resourceslices"]  # annotated after each new share
+    written = [reference for reference in written if reference["resource"] != "resourceslices"]  # annotated for each new pod
     assert [reference for reference in written if reference["resource"] != "events" or reference["name"].startswith(ours)] == []
 
 

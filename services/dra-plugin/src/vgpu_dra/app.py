@@ -118,7 +118,7 @@ class App:
             lookup,
             self._calls,
             after_removal=self._claim_removed,
-            on_new_claim=(lambda _: None) if plane is None else plane.wakeup.note_allocation,
+            on_new_claim=None if plane is None else plane.wakeup.note_claim,
             admit=self._lender.update_for_claim,
         )
         reports = HealthReports(self._health, self._gpus.inventory, pool=settings.node_name)

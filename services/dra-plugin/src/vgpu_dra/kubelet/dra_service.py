@@ -63,7 +63,7 @@ class ClaimCallHandler:
         calls: Calls,
         *,
         after_removal: Callable[[], None],
-        on_new_claim: Callable[[Allocation], None] = lambda _: None,
+        on_new_claim: Callable[[Allocation, tuple[PodRef, ...]], None] | None = None,
         admit: Callable[[ClaimRecord], Awaitable[None]] | None = None,
     ) -> None:
         self._admit = admit
@@ -71,7 +71,7 @@ class ClaimCallHandler:
         self._lookup = lookup
         self._calls = calls
         self._after_removal = after_removal
-        self._on_new_claim = on_new_claim
+        self._on_new_claim = on_new_claim or (lambda _allocation, _pods: None)
 
     async def prepare_all(self, asked: list[Any]) -> dict[str, ClaimRecord | str]:
         """Prepares each claim. Returns its record or its error message, by claim UID.
@@ -99,7 +99,7 @@ class ClaimCallHandler:
                 self._calls.recorder.claim(ref, Reason.POLICY_UNKNOWN, remark)
             assignment = THROUGH_NRI
             if not self._claims.keeps_record(allocation):
-                self._on_new_claim(allocation)
+                self._on_new_claim(allocation, _reserved_pods(doc))
                 timeout_message = f"claim {ref}: NVML did not respond"
                 await self._retry_until(
                     lambda: self._lookup.refresh_idle_gpus(allocation), timeout_message, deadline_s=deadline_s

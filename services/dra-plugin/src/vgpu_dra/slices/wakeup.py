@@ -23,30 +23,33 @@ from vgpu_kube import fields
 from vgpu_kube.allocation import Allocation
 from vgpu_kube.budgets import RETRY_ANNOTATION
 from vgpu_kube.errors import ApiRejected, ApiUnavailable
+from vgpu_state.claims import PodRef
+from vgpu_state.ids import ShareId
 
 _log = structlog.get_logger()
 
 _FIXED_SINCE = (1, 38, 0)
 # Each write retries all waiting pods with claims. A longer interval would let a placeholder request a node for a pod that fits.
 _INTERVAL_S = 2.0
-_REMEMBERED_SHARES = 1024
+_REMEMBERED_PODS = 1024
 
 
 class SchedulerWakeup:
-    """Writes a ResourceSlice after each new share: at once, and then at most once per interval."""
+    """Writes a ResourceSlice for each new pod with shares: at once, and then at most once per interval."""
 
     def __init__(self, api: ApiSlices, metrics: Metrics) -> None:
         self._api = api
         self._metrics = metrics
-        self._seen = deque[str](maxlen=_REMEMBERED_SHARES)  # kubelet repeats a failed Prepare for as long as the pod exists
+        # One write serves all claims of a pod, also if kubelet repeats a failed Prepare for as long as the pod exists.
+        self._seen = deque[tuple[PodRef, ...] | ShareId](maxlen=_REMEMBERED_PODS)
         self._is_due = asyncio.Event()
         self._failure = Fault()
 
-    def note_allocation(self, allocation: Allocation) -> None:
-        """Records a claim whose pod is bound to this node. Call it on the event loop."""
+    def note_claim(self, allocation: Allocation, pods: tuple[PodRef, ...]) -> None:
+        """Records a claim that kubelet prepares. `pods` is empty if a PodGroup has reserved it. Call it on the event loop."""
         share_id = next((result.share_id for result in allocation.results if result.share_id), None)
-        if share_id and share_id not in self._seen:
-            self._seen.append(share_id)
+        if share_id and (user := pods or share_id) not in self._seen:
+            self._seen.append(user)
             self._is_due.set()
 
     async def serve(self) -> None:
