@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shlex
 import shutil
@@ -134,10 +135,19 @@ class OneNode:
         return set(self.ctr("images", "list", "--quiet").split())
 
     def load_driver(self) -> None:
-        """Gives the node its GPUs, and starts the desktop."""
+        """Gives the node its GPUs, and starts the desktop unless the kernel module is missing."""
         self._until_power_cut.enter_context(self._furnished())
-        desktop = graphics_process(self._gpu, self._native, mib=self.machine.desktop_mib)
-        self.desktop = self._until_power_cut.enter_context(desktop)
+        if self._gpu.nvml_state.exists():
+            desktop = graphics_process(self._gpu, self._native, mib=self.machine.desktop_mib)
+            self.desktop = self._until_power_cut.enter_context(desktop)
+
+    @contextmanager
+    def without_module(self) -> Iterator[None]:
+        """In the block, the node boots with the driver's files but without its kernel module. Enter and leave it powered off."""
+        version = json.loads(self._gpu.nvml_state.read_text())["driver_version"]
+        self._gpu.unload_driver()
+        yield
+        self._gpu.load_driver(version, native=self._native)
 
     def start_second_containerd(self) -> Containerd:
         """Starts a containerd that replaces the NRI socket of the node's own, as Docker's does beside k3s."""
