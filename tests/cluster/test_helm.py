@@ -1,4 +1,4 @@
-"""Real Helm installs the chart for setup.md's second route, runs CUDA, then upgrades, rolls back and uninstalls under a pod."""
+"""Real Helm installs the chart in place of the device plugin, runs CUDA, then upgrades, rolls back and uninstalls under a pod."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def workloads(running_cluster: Cluster, native: Path) -> Iterator[Namespace]:
 
 @pytest.fixture(scope="module")
 def notes(running_cluster: Cluster, workloads: Namespace) -> Iterator[str]:
-    """Follows the second route on a tainted node with a GPU Deployment and a quota, and returns all that the commands print.
+    """Replaces the device plugin on a tainted node with a GPU Deployment and a quota, and returns what the commands print.
 
     The last tests replace this release.
     """

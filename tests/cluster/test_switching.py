@@ -1,6 +1,6 @@
 """The manual's commands add the driver to a cluster that runs NVIDIA's device plugin, and remove it again.
 
-They take setup.md's second route. The tests that switch a node wait the five minutes for which kubelet keeps a stopped
+They replace the device plugin. The tests that switch a node wait the five minutes for which kubelet keeps a stopped
 device plugin.
 """
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.polling import wait_until
 from vgpu_state import __version__
 from vgpu_testkit import examples, manual
 from vgpu_testkit.cluster.one_node import builds, installed
@@ -34,7 +35,7 @@ def node(containerd_program: Path, native: Path, tmp_path: Path) -> Iterator[One
 
 @pytest.mark.timeout(1200)
 def test_readmes_values_fail_at_once_and_the_pages_values_give_a_limited_share(node: OneNode) -> None:
-    _, (*objects, _, release), _ = examples.yaml_blocks(PAGE)
+    _, (*objects, _, release), (borrowing,) = examples.yaml_blocks(PAGE)
     node.paste(manual.step_with(PAGE, "kubectl label"))
     installed.apply(node, objects)
     with pytest.raises(CommandFailed, match='violates PodSecurity "baseline'):
@@ -50,7 +51,7 @@ def test_readmes_values_fail_at_once_and_the_pages_values_give_a_limited_share(n
     wait_for_doctor(node.cluster, "failed to mkdir", "not adapted to Talos", "components.talos=true", is_good=False)
     node.shell("helm uninstall vgpu --namespace vgpu-manager --wait")
 
-    (node.checkout / "values.json").write_text(json.dumps(release["spec"]["values"]))
+    (node.checkout / "values.json").write_text(json.dumps(release["spec"]["values"] | borrowing))
     node.shell(f"{INSTALL} --values values.json --wait --timeout={release['spec']['timeout']}")
     assert "PASS above-limit" in node.paste(manual.step_with(PAGE, "helm test"))
 
@@ -59,3 +60,12 @@ def test_readmes_values_fail_at_once_and_the_pages_values_give_a_limited_share(n
     with node.holding({"media": 8192}) as held_mib:
         assert held_mib == {"media": 1536}
     assert "libGLX_nvidia" in node.shell(f"kubectl exec deployment/media -- cat {VULKAN_ICD}")
+
+    installed.apply(node, [Workload(name="llm", share_mib=1024, max_mib=2048, used_mib=0, has_volume=False).deployment()])
+    node.wait_ready("llm")
+    wait_until(lambda: _most_mib(node, "llm") == 2048, "llm borrows up to its maximum", timeout_s=120)
+
+
+def _most_mib(node: OneNode, name: str) -> int:
+    with node.holding({name: 8192}) as held_mib:
+        return held_mib[name]
