@@ -10,6 +10,7 @@ resources:
     - name: nvidia.com/gpu
       deviceClassNames: [gpu-manager, gpu.nvidia.com]
     # Shares count by memory. Kueue allows one quota per DeviceClass, so it cannot count cores too.
+    # A share without `memory` counts as the largest GPU that matches.
     - name: manager.nvidia.com/gpu-memory
       deviceClassNames: [vgpu-manager]
       sources:

@@ -4,6 +4,9 @@ If nri-plugin is unavailable between a container's creation and its start, conta
 later. On CRI-O it exits with 1, unless it has an eager claim and was created without nri-plugin, and so has no start hook. If
 another plugin's edit conflicts with ours, the request is free at once on containerd. On CRI-O, the container holds it for two
 minutes, or until its next attempt.
+
+If nri-plugin is unavailable at the creation, containerd fails the start, and with it a pod with `restartPolicy: Never`. CRI-O
+fails the creation instead, which kubelet retries for every pod.
 """
 
 from __future__ import annotations

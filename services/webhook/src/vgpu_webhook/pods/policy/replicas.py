@@ -1,6 +1,8 @@
 """Warns about a workload whose pods would hold the same share at the same time. Pure.
 
 Source: the controllers of Kubernetes. The API server has already applied the defaults of their fields.
+
+`kubectl scale` and custom kinds of workloads get no warning.
 """
 
 from __future__ import annotations
