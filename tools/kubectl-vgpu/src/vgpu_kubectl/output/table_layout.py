@@ -148,6 +148,8 @@ def _join(cells: Sequence[str], columns: Sequence[TextColumn], widths: Sequence[
 def _lines_below(columns: Sequence[TextColumn], row: int, width: int) -> Iterator[str]:
     """Yields the row's moved cells with their headers, on one line if they fit. It omits empty cells."""
     facts = [f"{_GAP}{column.header}: {column.cells[row]}" for column in columns if column.cells[row] not in ("", "-")]
-    for fact in ["".join(facts)] if facts and cell_len("".join(facts)) <= width else facts:
+    if facts and cell_len("".join(facts)) <= width:
+        facts = ["".join(facts)]
+    for fact in facts:
         first, *continued = wrap(fact, width - len(_GAP)) if cell_len(fact) > width else [fact]
         yield from (first, *(_GAP + line for line in continued))

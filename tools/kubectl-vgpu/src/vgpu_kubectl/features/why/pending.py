@@ -81,7 +81,7 @@ def explain_retry(pod: Document, verdict: Verdict) -> list[str]:
         return []
     return [
         "it fits now, although the scheduler found no room at its last attempt; "
-        "the scheduler usually retries within 30 s, and at the latest after six minutes"
+        "the scheduler usually retries within 30 s, and at the latest after six minutes; a recreated pod is scheduled at once"
     ]
 
 
