@@ -59,6 +59,20 @@ def test_resize_into_a_loan_needs_force(model):
     assert (media.shares["main"].mib, model.takers) == (3072, [model.service("media")])
 
 
+def test_replicas_together_stay_out_of_a_loan(model):
+    """A tenant does not see the other namespace, and the borrower's status does not yet show the first resize."""
+    deploy(model, "batch", 1024, 500, namespace="team-b")
+    deploy(model, "media", 1024, 500)
+    model.service("media").replicas = 2
+    model.settle()
+    borrow(model, 2400)
+
+    text, _ = plugin(model, "resize deployment/media --memory 2Gi")
+
+    assert text == Mentions("add --force", "1 of 2 pods not resized")
+    assert (sorted(pod.shares["main"].mib for pod in model.service("media").pods), model.takers) == ([1024, 2048], [])
+
+
 def test_borrower_grows_into_its_own_loan_without_force(model):
     borrow(model, 6000)
     (llm,) = model.service("llm").pods

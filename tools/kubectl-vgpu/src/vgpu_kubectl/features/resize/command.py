@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.resize import lasting, lookup, workload
+from vgpu_kubectl.features.resize.borrowers import Borrowers
 from vgpu_kubectl.features.resize.execution import Execution, check_admitted, delete_command
 from vgpu_kubectl.features.resize.interrupts import Interrupts
 from vgpu_kubectl.features.resize.policy import manifests
@@ -58,7 +59,7 @@ def resize(options: argparse.Namespace, api: Api) -> CommandResult:
     prefix, _, name = options.pod.rpartition("/")
     if prefix:
         return _resize_workload(options, api, workload_kind(prefix), name)
-    return _conclude(options, api, _resize_pod(options, api, name))
+    return _conclude(options, api, _resize_pod(options, api, name, Borrowers(api)))
 
 
 def attach(options: argparse.Namespace, api: Api) -> CommandResult:
@@ -75,7 +76,7 @@ def detach(options: argparse.Namespace, api: Api) -> CommandResult:
 def _resize_workload(options: argparse.Namespace, api: Api, kind: str, name: str) -> CommandResult:
     pods = workload.find_pod_names(api, kind, name)
     interrupts = None if options.dry_run else Interrupts()
-    changes, failures = workload.resize_each(pods, partial(_resize_replica, options, api, interrupts))
+    changes, failures = workload.resize_each(pods, partial(_resize_replica, options, api, Borrowers(api), interrupts))
     result = workload.summarize(api, f"{kind.lower()}/{name}", changes, failures)
     if not failures:
         _conclude(options, api, changes[-1])
@@ -87,23 +88,29 @@ def _resize_workload(options: argparse.Namespace, api: Api, kind: str, name: str
     return replace(result, document={"apiVersion": "v1", "kind": "List", "items": items})
 
 
-def _resize_replica(options: argparse.Namespace, api: Api, interrupts: Interrupts | None, name: str) -> AppliedChange:
+def _resize_replica(
+    options: argparse.Namespace, api: Api, borrowers: Borrowers, interrupts: Interrupts | None, name: str
+) -> AppliedChange:
     """Resizes one pod of a workload. Other sizes are advised for that pod alone, because they could shrink the others."""
     try:
-        return _resize_pod(options, api, name, interrupts)
+        change = _resize_pod(options, api, name, borrowers, interrupts)
     except NoRoom as error:
         selectors = {"-n": api.namespace, "-c": options.container, "--gpu": options.gpu}
         words = (word for flag, value in selectors.items() if value is not None for word in (flag, str(value)))
         command = shlex.join(("kubectl", "vgpu", "resize", name, *words))
         raise Rejected(str(error).replace("`--", f"`{command} --")) from error
+    borrowers.count(change.target, change.plan)
+    return change
 
 
-def _resize_pod(options: argparse.Namespace, api: Api, name: str, interrupts: Interrupts | None = None) -> AppliedChange:
+def _resize_pod(
+    options: argparse.Namespace, api: Api, name: str, borrowers: Borrowers, interrupts: Interrupts | None = None
+) -> AppliedChange:
     target = _find_target(options, api, name)
     if options.reset:
         return _apply(options, api, _request_deletion(options, api, target, plan_reset(target, gpu=options.gpu)), interrupts)
     try:
-        return _apply(options, api, _request_size(options, api, target), interrupts)
+        return _apply(options, api, _request_size(options, api, target, borrowers), interrupts)
     except NeedsNewPod as error:
         raise Rejected(format_with_details(str(error), [lasting.explain_change(api, target, error.wanted)])) from error
 
@@ -126,7 +133,7 @@ def _is_forced(options: argparse.Namespace) -> bool:
     return getattr(options, "force", False)  # a caller written for 0.1.0 has no such option
 
 
-def _request_size(options: argparse.Namespace, api: Api, target: Target) -> _Request:
+def _request_size(options: argparse.Namespace, api: Api, target: Target, borrowers: Borrowers) -> _Request:
     share, wanted = choose_share(target, options.gpu), RequestedTotals(options.memory, options.cores)
     free = lookup.find_free(api, target)
     # Applying manifests cannot delete the extensions that a merge replaces.
@@ -138,7 +145,7 @@ def _request_size(options: argparse.Namespace, api: Api, target: Target) -> _Req
     # A merge releases an extension, which waits for as long as a borrower uses more than its share.
     is_above_share = (use.used_bytes or 0) > wanted.applied_to(share.limit).memory_bytes
     choice = replace(choice, use=use, merges=choice.merges and not is_above_share)
-    loans = () if choice.is_forced else lookup.find_loans(api, target, share.gpu)
+    loans = () if choice.is_forced else borrowers.obstacles(target, share.gpu)
     return _Request(target, uses, lambda met: plan_choice(target, free, replace(choice, obstacles=(*loans, *met))))
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import partial
 from itertools import chain
 
@@ -13,16 +12,12 @@ from vgpu_kube.scheduling.allocator import Usage
 from vgpu_kube.scheduling.devices import read_devices
 from vgpu_kubectl.features.resize.policy import capacity
 from vgpu_kubectl.features.resize.policy.edits import Replicas
-from vgpu_kubectl.features.resize.policy.obstacles import UNLIMITED, Obstacle
 from vgpu_kubectl.features.resize.policy.target import Target, is_live, pod_state, read_target, read_targets
 from vgpu_kubectl.features.resize.policy.usage import Uses, read_memory_uses
-from vgpu_kubectl.features.sizing.facts import Facts
 from vgpu_kubectl.features.sizing.lasting import find_controller
 from vgpu_kubectl.features.sizing.replicas import replicas_of
 from vgpu_kubectl.model import services
-from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.dra_objects import find_classes, find_taint_rules
-from vgpu_kubectl.output.lists import listed
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import NotFound, Rejected
 
@@ -80,22 +75,6 @@ def find_uses(api: Api, target: Target) -> Uses:
     """
     read = partial(services.read_uses, api, [target.node], namespace=api.namespace)
     return read_memory_uses(target, read()[0] or read()[0])
-
-
-def find_loans(api: Api, target: Target, gpu: int) -> tuple[Obstacle, ...]:
-    """Returns the obstacle that keeps an extension out of the memory that other containers have borrowed, if the user sees any.
-
-    A tenant sees only the borrowers of the same namespace.
-    """
-    room = Facts(api, api.namespace).lending_room(target.node, gpu)
-    room = room and room.for_growth_of(f"{target.namespace}/{target.name}", target.container)
-    if room is None or not room.lent_bytes:
-        return ()
-    cause = (
-        f"borrowers use {format_quantity(room.lent_bytes)} of the unallocated memory of GPU {gpu} ({listed(room.borrowers)}); "
-        "wait until they have freed it, or add --force: a borrower is then killed when a share needs its memory"
-    )
-    return (Obstacle(cause=cause, room=replace(UNLIMITED, memory_bytes=room.unlent.memory_bytes)),)
 
 
 def find_replicas(api: Api, pod: Document) -> Replicas:
