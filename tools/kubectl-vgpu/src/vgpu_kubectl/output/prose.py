@@ -25,7 +25,8 @@ _OPEN_END = re.compile(r"(?:[.:?]|docs/\S+|://\S+)$")
 def lay_out(explanation: str) -> list[RenderableType]:
     """Returns the lines of an explanation. All but the first are indented."""
     lines: list[RenderableType] = []
-    for part in explanation.clauses if isinstance(explanation, Explanation) else (explanation,):
+    parts = explanation.clauses if isinstance(explanation, Explanation) else (explanation,)
+    for part in parts:
         if isinstance(part, Step):
             lines += [_indented(f"{_capitalized(part.text)}:", lines), *map(_command_line, part.commands)]
         else:
