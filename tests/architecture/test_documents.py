@@ -31,6 +31,9 @@ ROOT = Path(__file__).parents[2]
 KUSTOMIZE = ROOT / "deploy/kustomize"
 _PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), ROOT / "benchmarks/README.md"])
 DOCUMENTS = {str(path.relative_to(ROOT)): path.read_text() for path in _PAGES}
+# Only their links are checked, because they may name what the product no longer has.
+_CHANGELOGS = {str(path.relative_to(ROOT)): path.read_text() for path in sorted(ROOT.glob("changelogs/*.md"))}
+_LINKED = DOCUMENTS | _CHANGELOGS
 
 # Messages of Kubernetes, containerd and NVIDIA's tools.
 _FOREIGN_MESSAGES = {
@@ -83,7 +86,7 @@ def _moved() -> set[str]:
 
 
 def _prose(page: str) -> str:
-    return re.sub(r"```.*?```", "", DOCUMENTS[page], flags=re.S)
+    return re.sub(r"```.*?```", "", _LINKED[page], flags=re.S)
 
 
 def _links(page: str) -> set[str]:
@@ -96,7 +99,7 @@ def _resolves(target: str) -> bool:
     path, _, anchor = target.partition("#")
     if not anchor:
         return (ROOT / path).exists()
-    headings = re.findall(r"^#+ (.*)", _prose(path), re.M) if path in DOCUMENTS else []
+    headings = re.findall(r"^#+ (.*)", _prose(path), re.M) if path in _LINKED else []
     return anchor in {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
@@ -193,7 +196,7 @@ def test_troubleshooting_and_runbooks_quote_messages_as_the_code_has_them() -> N
     assert {message for message in quoted - _FOREIGN_MESSAGES if message not in known} == set(), "quote the code's words"
 
 
-@pytest.mark.parametrize("name", DOCUMENTS)
+@pytest.mark.parametrize("name", _LINKED)
 def test_every_link_and_anchor_resolves(name: str) -> None:
     assert {link for link in _links(name) if not _resolves(link)} == set(), "correct the link"
 
