@@ -114,7 +114,7 @@ def _lacks_room(gpu: Gpu, published: PublishedGpu, use: NodeUsage | str, most_le
     if room is None or isinstance(use, str):
         return gpu.free_bytes - most_lent_bytes < limit_bytes
     room = with_usage(room, use)
-    return room.lent_bytes > 0 and room.free.memory_bytes - room.lent_bytes < limit_bytes
+    return room.lent_bytes > 0 and room.unlent.memory_bytes < limit_bytes
 
 
 def _obstacle(node: str, limit_bytes: int, *, doubt: str) -> Check:
