@@ -14,14 +14,12 @@ import time
 from on_cluster import running_cluster
 
 from vgpu_benchmark import targets
-from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
-from vgpu_testkit.cluster.fan_out import MEMORY_BUDGET, add_idle_node, create_job, label_namespace, run_pods
-from vgpu_testkit.cluster.packing import Site, new_site
+from vgpu_testkit.cluster.fan_out import add_idle_node, create_job, limit_by_budget, limit_by_quota, run_pods
+from vgpu_testkit.cluster.packing import new_site
 from vgpu_testkit.cluster.vgpu.webhook import two_webhooks
 
 _TARGET = 1.2
-_GPU = "nvidia.com/gpu"
 _TIMEOUT_S = 1800
 
 
@@ -44,31 +42,15 @@ def main() -> None:
 
 def _measure_round(cluster: Cluster, pods: int, run_s: float) -> list[float]:
     times_s = []
-    for limit in (_limit_by_quota, _limit_by_budget):
+    for limit in (limit_by_quota, limit_by_budget):
         with new_site(cluster) as site:
             add_idle_node(site)
-            limits = limit(site)
+            limits = limit(site, 2)
             began_s = time.monotonic()
             create_job(site, limits, pods=pods)
             run_pods(site, count=pods, run_s=run_s, timeout_s=_TIMEOUT_S)
             times_s.append(time.monotonic() - began_s)
     return times_s
-
-
-def _limit_by_quota(site: Site) -> Object:
-    """Gives the namespace room for two pods, and returns a pod's limits."""
-    label_namespace(site, {"manager.nvidia.com/webhook": "off"})
-    site.api.patch(f"/api/v1/nodes/{site.name}-a/status", {"status": {"capacity": {_GPU: 8}, "allocatable": {_GPU: 8}}})
-    quotas = f"/api/v1/namespaces/{site.name}/resourcequotas"
-    site.api.create(quotas, {"metadata": {"name": "gpus"}, "spec": {"hard": {f"requests.{_GPU}": 2}}})
-    site.api.wait_for(f"{quotas}/gpus", lambda quota: "used" in quota["status"])
-    return {_GPU: 1}
-
-
-def _limit_by_budget(site: Site) -> Object:
-    """Gives the namespace room for two pods, and returns a pod's limits."""
-    label_namespace(site, {MEMORY_BUDGET: "20Gi"})
-    return {"manager.nvidia.com/memory": "10Gi"}
 
 
 if __name__ == "__main__":

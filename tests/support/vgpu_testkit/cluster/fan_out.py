@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
 
 from vgpu_simulator.cluster.api import Object
 from vgpu_testkit.cluster.packing import TIMEOUT_S, Site
 
 MEMORY_BUDGET = "manager.nvidia.com/gpu-memory-budget"
+_GPU = "nvidia.com/gpu"
 WORKLOADS = {
     "daemonsets": "/apis/apps/v1",
     "replicasets": "/apis/apps/v1",
@@ -29,6 +31,22 @@ def label_namespace(site: Site, labels: Object) -> None:
     site.api.patch(f"/api/v1/namespaces/{site.name}", {"metadata": {"labels": labels}})
 
 
+def limit_by_quota(site: Site, pods: int) -> Object:
+    """Gives the namespace room for that many pods with a device plugin's GPU, and returns a pod's limits."""
+    label_namespace(site, {"manager.nvidia.com/webhook": "off"})
+    site.api.patch(f"/api/v1/nodes/{site.name}-a/status", {"status": {"capacity": {_GPU: 8}, "allocatable": {_GPU: 8}}})
+    quotas = f"/api/v1/namespaces/{site.name}/resourcequotas"
+    site.api.create(quotas, {"metadata": {"name": "gpus"}, "spec": {"hard": {f"requests.{_GPU}": pods}}})
+    site.api.wait_for(f"{quotas}/gpus", lambda quota: "used" in quota["status"])
+    return {_GPU: 1}
+
+
+def limit_by_budget(site: Site, pods: int) -> Object:
+    """Gives the namespace room for that many pods with a share, and returns a pod's limits."""
+    label_namespace(site, {MEMORY_BUDGET: f"{10 * pods}Gi"})
+    return {"manager.nvidia.com/memory": "10Gi"}
+
+
 def pod_with(site: Site, limits: Object) -> Object:
     container = {"name": "main", "image": "none", "resources": {"limits": limits}}
     return site.pod(containers=[container], resourceClaims=[], restartPolicy="Never")
@@ -47,24 +65,32 @@ def workload(resource: str, name: str, pod_spec: Object, *, replicas: int = 1) -
     return {"metadata": {"name": name}, "spec": spec | {"template": {"metadata": {"labels": labels}, "spec": pod_spec}}}
 
 
-def create_job(site: Site, limits: Object, *, pods: int) -> str:
+def create_job(site: Site, limits: Object, *, pods: int, name: str = "sweep") -> str:
     """Returns the Job's path."""
     jobs = f"/apis/batch/v1/namespaces/{site.name}/jobs"
     spec = {"completions": pods, "parallelism": pods, "template": {"spec": pod_with(site, limits)["spec"]}}
-    site.api.create(jobs, {"metadata": {"name": "sweep"}, "spec": spec})
-    return f"{jobs}/sweep"
+    site.api.create(jobs, {"metadata": {"name": name}, "spec": spec})
+    return f"{jobs}/{name}"
 
 
 def run_pods(site: Site, *, count: int, run_s: float = 0.0, timeout_s: float = TIMEOUT_S) -> None:
     """Lets each pod succeed `run_s` after it has got a node, until `count` have."""
+    deadline = time.monotonic() + timeout_s
+    for finished in finish_pods(site, run_s):
+        if finished >= count:
+            return
+        assert time.monotonic() < deadline, f"only {finished} of {count} pods have run"
+
+
+def finish_pods(site: Site, run_s: float) -> Iterator[int]:
+    """Lets each pod succeed `run_s` after it has got a node. Yields how many have, about ten times a second."""
     started_s: dict[str, float] = {}
     finished: set[str] = set()
-    deadline = time.monotonic() + timeout_s
-    while len(finished) < count:
-        assert time.monotonic() < deadline, f"only {len(finished)} of {count} pods have run"
+    while True:
         for pod in site.api.get(f"{site.pods}?fieldSelector=spec.nodeName!=,status.phase=Pending")["items"]:
             name = pod["metadata"]["name"]
             if time.monotonic() >= started_s.setdefault(name, time.monotonic()) + run_s:
                 site.api.patch(f"{site.pods}/{name}/status", {"status": {"phase": "Succeeded"}})
                 finished.add(name)
+        yield len(finished)
         time.sleep(0.1)
