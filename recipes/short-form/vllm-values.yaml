@@ -10,7 +10,7 @@ servingEngineSpec:
       replicaCount: 1
       vllmConfig:
         gpuMemoryUtilization: 0.85  # of the share, not of the GPU
-      resources:  # replaces requestCPU, requestMemory and requestGPU
+      resources:  # replaces requestCPU, requestMemory and requestGPU, which reads a size such as 8Gi as no GPU
         requests: {cpu: 1, memory: 8Gi}
         limits:
           nvidia.com/gpu: 1

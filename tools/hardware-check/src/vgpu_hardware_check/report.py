@@ -81,7 +81,7 @@ class HardwareReport:
             "result": result,
             "summary": summary.format_last_line(result, checks),
             "system": self._describe_system(),
-            "library_digest": self._digest,
+            "library_digest": self._digest,  # of the file, as `sha256sum` prints it on a node; not of the image
             "library_defects": summary.list_defects(checks),
             "checks": [asdict(check) for check in checks],
             "not_tested": self.not_tested,

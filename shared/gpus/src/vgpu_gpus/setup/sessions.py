@@ -82,7 +82,10 @@ class Sessions:
                 raise GpuGone(f"NVML does not find GPU {uuid}") from exc
 
     def tidy(self) -> None:
-        """Closes a session that reaches no GPU. Reopens one that has opened foreign instances, or lacks a recovered GPU."""
+        """Closes a session that reaches no GPU. Reopens one that has opened foreign instances, or lacks a recovered GPU.
+
+        The handles of a foreign instance could keep its owner from destroying it. XIDs are missed while the session is reopened.
+        """
         with self._lock:
             if self._users:
                 return

@@ -9,7 +9,10 @@ from functools import lru_cache
 
 
 class ServerClock:
-    """Follows the Date header of the API server's own responses. Threads may share it."""
+    """Follows the Date header of the API server's own responses. Threads may share it.
+
+    The machines of the control plane must agree on the time, because any of them can respond.
+    """
 
     def __init__(self) -> None:
         self._date = ("", 0.0)  # the last header, and the monotonic time of its arrival

@@ -9,6 +9,8 @@ for that GPU only.
 
 While a pod has a resource from a removed device plugin, kubelet starts no container with that resource, even if DRA has allocated
 it. Source: kubelet's devicemanager/manager.go, GetDeviceRunContainerOptions.
+
+Not detected: other resource names, `docker run --gpus`, and containers that get GPUs through NVIDIA_VISIBLE_DEVICES.
 """
 
 from __future__ import annotations

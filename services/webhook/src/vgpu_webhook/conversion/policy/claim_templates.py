@@ -110,7 +110,10 @@ def _alternative_name(position: int) -> str:
 
 
 def list_alternatives(ask: GpuRequest, placement: Placement, gpu_memories: Collection[int]) -> list[Document]:
-    """The request, or its alternatives: a percentage of the memory is another amount on each size of GPU."""
+    """The request, or its alternatives: a percentage of the memory is another amount on each size of GPU.
+
+    The sizes are those that are published when the pod is created.
+    """
     if ask.memory_percent is None:
         return [_alternative(ask, placement, ask.memory_bytes, ())]
     if not gpu_memories and not placement.is_mig:

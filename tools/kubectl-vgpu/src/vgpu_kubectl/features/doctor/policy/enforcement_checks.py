@@ -42,7 +42,8 @@ _HOST_REQUIREMENTS = {
 }
 _KERNEL_PAGE = "docs/operate/driver-memory-limits.md"
 _LIBRARY_PAGE = "docs/operate/enforcement-library.md"
-# No check finds this defect: only a registration shows it, and the validation has no registry.
+# No check finds this defect: only a registration shows it, and the validation has no registry. Nor is it checked that the
+# library wraps the handlers of SIGINT and SIGTERM with SA_RESTART, so that Python's waits go on, and without Go's SA_ONSTACK.
 _UNCHECKED_DEFECT = (
     "not checked, but present in upstream's build 3d7f66d: a signal at the first CUDA call terminates the process (affects "
     "programs that ignore SIGCHLD, or have signal handlers or timers by then)"

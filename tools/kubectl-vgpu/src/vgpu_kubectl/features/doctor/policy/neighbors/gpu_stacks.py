@@ -117,6 +117,8 @@ def _sharing_method(node: Document, resources: dict[str, int]) -> str:
     """Returns how the node's device plugin divides its GPUs, or "" if the Node shows no such thing.
 
     Source: the labels of GPU Feature Discovery and GKE, and HAMi's annotation.
+
+    Replicas of `nvidia.com/gpu` on a node without these look like whole GPUs, and are missed.
     """
     labels = fields.labels(node)
     for key, strategy in sorted(labels.items()):
