@@ -43,6 +43,14 @@ def test_move_to_a_larger_gpu_is_an_edit_in_words_if_the_old_pod_keeps_running(t
     assert (commands, "a running pod stops first" in text) == ([], False)
 
 
+def test_new_pod_that_the_budget_has_cut_says_so(terminal):
+    card = Card(terminal, 12, 40)
+    card.set_budget(memory="26Gi")
+    card.run_full("web-0", 12, card.web(12))
+
+    assert card.advise("web-0") == (Mentions("try 15Gi", "budget has 14Gi left", f"set `{MEMORY}: 14Gi`"), [])
+
+
 @pytest.mark.parametrize("is_tenant", [False, True])
 @pytest.mark.parametrize(("kind", "spec"), [("Deployment", RECREATE), ("StatefulSet", {}), ("Job", {})])
 def test_no_edit_stops_a_pod_for_a_size_that_none_holds(terminal, kind, spec, is_tenant):

@@ -140,8 +140,10 @@ class Adviser:
             growth = growth.with_clause(f"another replica holds {format_quantity(held_bytes)}, and must not get less")
             least_bytes = held_bytes
         budget, memory_bytes = self.facts.budget(self.target.namespace), max(growth.size.memory_bytes, least_bytes)
-        if budget and budget.free_bytes is not None and (memory_bytes := min(memory_bytes, budget.free_bytes)) < least_bytes:
-            return growth
+        if budget and budget.free_bytes is not None and budget.free_bytes < memory_bytes:
+            growth = growth if budget.describe() in growth.clauses else growth.with_clause(budget.describe())
+            if (memory_bytes := budget.free_bytes) < least_bytes:
+                return growth
         free_bytes, clause = self._room_elsewhere(room)
         growth = growth.with_clause(clause)
         if free_bytes is not None and (memory_bytes := min(memory_bytes, free_bytes)) < least_bytes:
