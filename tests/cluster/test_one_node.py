@@ -259,6 +259,7 @@ def _gets(node: OneNode, name: str, mib: int) -> bool:
 
 
 def _check_only_a_size_with_room_is_applied(node: OneNode) -> None:
+    wait_until(lambda: "+ borrowing:" not in node.shell("dist/kubectl-vgpu top"), "the monitor has seen the last loan end")
     with pytest.raises(CommandFailed, match="not resized"):
         node.shell(RESIZE.script.replace("1536Mi", "6Gi"))
     assert _gets(node, "media", 1024)
