@@ -77,5 +77,7 @@ def test_pod_with_a_template_of_another_driver_is_not_listed(terminal: Terminal)
 def test_named_claim_is_called_missing_only_if_claims_can_be_listed(terminal: Terminal) -> None:
     pods = [pod("job", resourceClaimName="rejected"), pod("served", resourceClaimName="small")]
 
-    assert waiting(terminal, pods=pods) == {"default/job": ["its ResourceClaim rejected does not exist"]}
+    assert waiting(terminal, pods=pods) == {
+        "default/job": ["its ResourceClaim rejected does not exist in the namespace default; create it"]
+    }
     assert waiting(terminal, pods=pods, resourceclaims=None) == {}

@@ -3,25 +3,31 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import cache, partial
 
 from vgpu_kube.documents import Document
+from vgpu_kube.scheduling import holds
 from vgpu_kubectl.features.advice import removed_plugins
 from vgpu_kubectl.features.ui.document import describe_page, in_natural_order
+from vgpu_kubectl.features.ui.namespaces import Namespaces
 from vgpu_kubectl.features.ui.obstacles import ObstacleFinder
 from vgpu_kubectl.features.ui.scheduled import ScheduledPods
 from vgpu_kubectl.features.ui.unclaimed import record_names, templates_of_other_drivers, with_unclaimed
 from vgpu_kubectl.features.ui.usage import RecentUsage
 from vgpu_kubectl.features.ui.waiting import Name, explain_pending, record_claims
 from vgpu_kubectl.features.why.reading import find_snapshot
+from vgpu_kubectl.features.why.snapshot import Snapshot
 from vgpu_kubectl.model.cluster import Cluster, read_cluster
 from vgpu_kubectl.model.devices.taint_rules import with_taint_rules
 from vgpu_kubectl.model.dra_objects import find_classes, find_taint_rules
+from vgpu_kubectl.model.requests import DeviceClassIndex
 from vgpu_kubectl.model.source import BudgetUse
 from vgpu_kubectl.model.use import with_use
 from vgpu_kubectl.output.commands import add_flags
 from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import Forbidden
 
 _NO_GPUS = "No node publishes GPUs. Run `kubectl vgpu doctor` to see what is missing."
 _NO_PERMISSION = "You cannot view the GPUs of this cluster. Ask its administrator for permission to list resourceslices."
@@ -58,13 +64,10 @@ class PageReader:
         existing: set[str] = set()
         cluster = read_cluster(slices, record_claims(record_names(claims, existing), pending, of_pending), nodes, self._pods())
         snapshot = cache(partial(find_snapshot, api))
-        scheduled, list_pods = ScheduledPods(api), partial(api.in_full().list_everywhere, "pods")
-        waiting = explain_pending(
-            pending, warnings, of_pending, classes, snapshot, explain_scheduled=scheduled.explain, list_pods=list_pods
-        )
+        waiting = self._explain(pending, warnings, of_pending, classes, snapshot)
         templates = list(api.list_everywhere("resourceclaimtemplates")) if pending else []
         others = templates_of_other_drivers(templates, classes)
-        known = None if "resourceclaims" in api.hidden else existing
+        known = existing if pending and self._sees_claims_of_pods() else None
         waiting = with_unclaimed(waiting, pending, warnings, claims=known, other_templates=others)
         cluster = with_taint_rules(cluster, find_taint_rules(api))
         names = sorted({*(gpu.node for gpu in cluster.gpus), *(node.node for node in cluster.classic)}, key=in_natural_order)
@@ -83,6 +86,37 @@ class PageReader:
             "notes": list(map(completed, [*self._permission_notes(), *stopped, *notes])),
             "empty": completed(empty),
         }
+
+    def _explain(
+        self,
+        pending: Sequence[Document],
+        warnings: Sequence[Document],
+        claims: Mapping[Name, Document],
+        classes: DeviceClassIndex,
+        snapshot: Callable[[], Snapshot],
+    ) -> list[Document]:
+        api, namespaces = self._api, Namespaces(self._api, snapshot, pending, warnings)
+        preempting = api.list_everywhere("events", fieldSelector=f"reason={holds.REASON_PREEMPTING}") if pending else ()
+        return explain_pending(
+            pending,
+            [*warnings, *preempting],  # The latter are not warnings.
+            claims,
+            classes,
+            snapshot,
+            explain_scheduled=ScheduledPods(api).explain,
+            list_pods=partial(api.in_full().list_everywhere, "pods"),
+            find_view=namespaces.find_view,
+            explain_hold=namespaces.explain_hold,
+        )
+
+    def _sees_claims_of_pods(self) -> bool:
+        """Returns whether the user can list the claims of all the pods that they can list."""
+        api = self._api
+        if "resourceclaims" in api.hidden and "pods" in api.hidden:
+            with suppress(Forbidden):
+                next(api.list_all("resourceclaims", namespace=api.namespace), None)
+                return True
+        return "resourceclaims" not in api.hidden
 
     def _permission_notes(self) -> Iterator[str]:
         hidden = self._api.hidden - {"deviceclasses", "resourceclaimtemplates"}

@@ -8,6 +8,7 @@ from collections.abc import Container, Iterable, Iterator
 from vgpu_kube.documents import Document
 from vgpu_kube.fields import claim_names
 from vgpu_kube.requests.asked import Kind
+from vgpu_kubectl.features.why.pending import explain_missing_claim
 from vgpu_kubectl.features.why.reports import quote
 from vgpu_kubectl.model.events import latest_warnings
 from vgpu_kubectl.model.requests import DeviceClassIndex, parse_requests
@@ -59,10 +60,12 @@ def _missing_claims(pod: Document, claims: Container[str] | None, other_template
     namespace, names = pod["metadata"]["namespace"], claim_names(pod)
     for entry in pod["spec"].get("resourceClaims") or ():
         claim, template = names[entry["name"]], entry.get("resourceClaimTemplateName")
-        if template and not claim and f"{namespace}/{template}" not in other_templates:
+        if f"{namespace}/{template}" in other_templates:
+            continue
+        if template and not claim:
             yield f"its ResourceClaim has not been created from the template {template}"
-        elif not template and claims is not None and f"{namespace}/{claim}" not in claims:
-            yield f"its ResourceClaim {claim} does not exist"
+        elif claims is not None and f"{namespace}/{claim}" not in claims:
+            yield explain_missing_claim(pod, entry["name"])
 
 
 def _name(document: Document) -> str:

@@ -15,13 +15,14 @@ from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
 from vgpu_kube.pods.placeholders import is_placeholder
 from vgpu_kube.requests.asked import Kind
 from vgpu_kube.scheduling.resources import pod_requests
-from vgpu_kubectl.features.why import preemption
-from vgpu_kubectl.features.why.pending import Verdict, evaluate_pending, explain_retry, explain_unallocated, placed_meanwhile
-from vgpu_kubectl.features.why.reports import explain_reported, quote
+from vgpu_kubectl.features.why.pending import Verdict, evaluate_pending, explain_unallocated, placed_meanwhile
+from vgpu_kubectl.features.why.reports import explain_reported
 from vgpu_kubectl.features.why.resources import NVIDIA
 from vgpu_kubectl.features.why.snapshot import Snapshot, full_name, read_pod
+from vgpu_kubectl.features.why.tenant.view import NamespaceView
 from vgpu_kubectl.features.why.unknowns import unchecked_in_spec
-from vgpu_kubectl.model.events import current_events, explain_known_messages, latest_warnings, scheduling_condition
+from vgpu_kubectl.features.why.unscheduled import order_reasons
+from vgpu_kubectl.model.events import scheduling_condition
 from vgpu_kubectl.model.finished_pods import explain_blocked_claims
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.model.requests import DeviceClassIndex, parse_requests
@@ -57,16 +58,19 @@ def explain_pending(  # noqa: PLR0913
     *,
     explain_scheduled: Callable[[Document, Sequence[Document], Sequence[Document]], list[str]] = _explain_reported,
     list_pods: Callable[[], Iterable[Document]] = tuple,
+    find_view: Callable[[Document], NamespaceView | None] = lambda _: None,
+    explain_hold: Callable[[Document], Sequence[str]] = lambda _: (),
 ) -> list[Document]:
     """Returns the pods that wait for a GPU, the oldest first, with their reasons. It omits a pod that is merely starting.
 
-    `pods` are those that are pending, and `events` the warnings about pods. The snapshot is read only if a pod needs it.
+    `pods` are those that are pending, and `events` the Events about pods. The snapshot is read only if a pod needs it.
     `explain_scheduled` gets a pod that has a node, its claims and its Events. `list_pods` returns all pods.
+    `find_view` and `explain_hold` get a pod without a node, and serve a user who cannot see the GPUs or the nodes.
     """
     warnings: defaultdict[Name, list[Document]] = defaultdict(list)
     for event in events:
         warnings[event["metadata"]["namespace"], event["involvedObject"]["name"]].append(event)
-    explainer = _Explainer(find_snapshot, list_pods)
+    explainer = _Explainer(find_snapshot, list_pods, find_view, explain_hold)
     entries: list[Document] = []
     for pod in sorted(pods, key=_age):
         own = [claims[name] for name in _claim_names(pod) if name in claims]
@@ -89,30 +93,34 @@ def _requests_gpu(pod: Document, claims: Sequence[Document], classes: DeviceClas
 class _Explainer:
     """Caches the verdicts for pending pods, because thousands may have the same requests."""
 
-    def __init__(self, find_snapshot: Callable[[], Snapshot], list_pods: Callable[[], Iterable[Document]]) -> None:
+    def __init__(
+        self,
+        find_snapshot: Callable[[], Snapshot],
+        list_pods: Callable[[], Iterable[Document]],
+        find_view: Callable[[Document], NamespaceView | None],
+        explain_hold: Callable[[Document], Sequence[str]],
+    ) -> None:
+        self._find_view = find_view
+        self._explain_hold = explain_hold
         self._find_snapshot = cache(find_snapshot)
         self._list_finished = cache(lambda: list(filter(fields.has_terminated, list_pods())))
         self._verdicts: dict[str, Verdict] = {}
 
     def explain(self, pod: Document, claims: Sequence[Document], events: Sequence[Document]) -> list[str]:
         """Returns the reasons of a pod without a node, in the order of `why`."""
-        verdict = self._evaluate(pod, claims)
-        reasons = [*explain_blocked_claims(claims, self._list_finished), *verdict.reasons]
-        reasons = preemption.with_preemption(reasons, pod, events, self._find_snapshot()) or explain_retry(pod, verdict)
-        reported = latest_warnings(
-            event for event in current_events(pod, events) if event.get("reason") not in preemption.REASONS
-        )
-        return [*reasons, *explain_known_messages(reported), *map(quote, reported)]
+        blockers = [*explain_blocked_claims(claims, self._list_finished), *self._explain_hold(pod)]
+        return order_reasons(pod, self._evaluate(pod, claims), events, self._find_snapshot(), blockers=blockers)
 
     def _evaluate(self, pod: Document, claims: Sequence[Document]) -> Verdict:
-        snapshot, key = self._find_snapshot(), self._key(pod, claims)
+        snapshot, view = self._find_snapshot(), self._find_view(pod)
+        key = self._key(pod, claims) + (pod["metadata"]["namespace"] if view else "")
         if key in self._verdicts:
             return self._verdicts[key]
         if len(self._verdicts) >= _MAX_VERDICTS or len(self._verdicts) * len(snapshot.nodes) >= _MAX_NODE_VISITS:
             return Verdict(reasons=["too many different pods are pending to evaluate all; run `kubectl vgpu why` for this one"])
         if placed_meanwhile(pod, claims, snapshot):
             return Verdict()
-        return self._verdicts.setdefault(key, evaluate_pending(pod, claims, snapshot))
+        return self._verdicts.setdefault(key, evaluate_pending(pod, claims, snapshot, view))
 
     def _key(self, pod: Document, claims: Sequence[Document]) -> str:
         """Returns a cache key with everything that a verdict depends on."""

@@ -25,7 +25,7 @@ from vgpu_kubectl.features.why.placement import Placement
 from vgpu_kubectl.features.why.pool.offers import explain_share
 from vgpu_kubectl.features.why.snapshot import Node, Snapshot, full_name
 from vgpu_kubectl.features.why.tenant import remedies, scheduler_message, smaller, taints
-from vgpu_kubectl.features.why.tenant.view import NamespaceView
+from vgpu_kubectl.features.why.tenant.view import NamespaceView, for_remedies
 from vgpu_kubectl.model.events import scheduling_condition, scheduling_message
 from vgpu_kubectl.model.usability import is_generated, name_claim
 from vgpu_kubectl.output.lists import listed
@@ -62,7 +62,8 @@ def evaluate_pending(pod: Document, claims: Sequence[Document], snapshot: Snapsh
     }
     has_claims = all(name and name in live for name in claim_names(pod).values())
     try:
-        verdict = _evaluate_requests(placement, claims, view) or _evaluate_room(placement, view, can_advise=has_claims)
+        verdict = _evaluate_requests(placement, claims, view)
+        verdict = verdict or _evaluate_room(placement, for_remedies(view), can_advise=has_claims)
     except Undecided as reason:
         verdict = Verdict(reasons=[f"cannot predict the scheduler: {reason}"])
     if (verdict.fits is not False or verdict.fits_without) and (leak := _explain_leak(placement, pod, claims)):
@@ -204,13 +205,13 @@ def _evaluate_requests(placement: Placement, claims: Sequence[Document], view: N
         text for request in placement.requests if classes.is_complete for text in explain_class(request.asked, classes.selectors)
     ]
     missing += resources.explain_misspelled(placement)
-    missing += resources.explain_unconverted(placement, view)
-    if reasons := [*missing, *resources.explain_legacy_names(placement, pod, view)]:
+    missing += resources.explain_unconverted(placement, for_remedies(view))
+    if reasons := [*missing, *resources.explain_legacy_names(placement, pod, for_remedies(view))]:
         return Verdict(reasons=reasons, fits=False)
     if reasons := list(unknowns.explain_hidden(placement)):
         return Verdict(reasons=[*_explain_unseen(placement, claims, view), *reasons])
     if reasons := list(resources.explain_unserved(placement)):
-        return Verdict(reasons=[*reasons, *explain_share(placement, view)], fits=False)
+        return Verdict(reasons=[*reasons, *explain_share(placement, for_remedies(view))], fits=False)
     if reasons := [text for request in placement.requests for text in unknowns.explain_unevaluated(request, placement)]:
         return Verdict(reasons=reasons)
     return None if placement.nodes or placement.requests else Verdict()
@@ -222,7 +223,7 @@ def _explain_unseen(placement: Placement, claims: Sequence[Document], view: Name
     if impossible := list(unknowns.explain_impossible(placement)):
         return impossible
     reasons = scheduler_message.explain_rejection(pod, claims, view)
-    return [*reasons, *(_explain_smaller(placement, view) if scheduler_message.lacks_gpus(pod) else ())]
+    return [*reasons, *(_explain_smaller(placement, for_remedies(view)) if scheduler_message.lacks_gpus(pod) else ())]
 
 
 def _explain_smaller(placement: Placement, view: NamespaceView | None) -> list[str]:

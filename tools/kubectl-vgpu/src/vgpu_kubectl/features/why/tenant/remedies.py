@@ -1,6 +1,6 @@
 """Builds the changes that let a pending pod start. Each is a clause, followed by its risk and command, if any. Pure.
 
-Without a `NamespaceView`, as on the web page, the pod's controller is unknown and there is no command.
+Without a `NamespaceView` that has remedies, as on the web page, there is no command.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def tolerate(pod: Document, tolerations: Sequence[Document], view: NamespaceView
         f"{{{', '.join(f'{key}: {_scalar(value)}' for key, value in toleration.items())}}}" for toleration in tolerations
     )
     edit = f"add the toleration{'s' if tolerations[1:] else ''} {shown}"
-    if view is None:
+    if view is None or not view.has_remedies:
         return edit
     controller = view.controller
     patch = _kubectl(pod, "patch", f"pod/{pod['metadata']['name']}", *_toleration_patch(pod["spec"], "/spec", tolerations))

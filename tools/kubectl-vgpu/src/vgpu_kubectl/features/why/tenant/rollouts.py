@@ -47,7 +47,7 @@ def explain_rollout(  # noqa: PLR0913
     """
     workload = read_pod(pod).workload
     stall = f"the rolling update of {workload} has no {lacks} for the new pod beside its predecessor {listed(sorted(old))}"
-    if view is None:
+    if view is None or not view.has_remedies:
         return Explanation(stall, "`kubectl vgpu why` checks whether another strategy completes it")
     if _keeps_old_pods(view):
         remedy = _objection(pod, claims, view) or _stop_old_pods(pod, claims, view, is_one_pod_enough=is_one_pod_enough)

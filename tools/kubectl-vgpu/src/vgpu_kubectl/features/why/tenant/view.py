@@ -32,7 +32,8 @@ class NamespaceView:
 
     `flags` are those of kubectl that select the cluster. `unscheduled` are the pods without a node, of all namespaces if the
     user can list them. `read_peaks` returns a container's peaks in running pods. `protect_borrowers` is that of `Facts`.
-    Only deprecated functions read `cluster`.
+    Only deprecated functions read `cluster`. Without `has_remedies` it shows only causes, because it lacks the facts that
+    make an edit safe.
     """
 
     controller: Controller | None
@@ -44,6 +45,7 @@ class NamespaceView:
     snapshot: Snapshot | None = None
     read_peaks: Callable[[Sequence[Document], str], Sequence[Peak]] = lambda pods, _container: [Peak()] * len(pods)
     protect_borrowers: Callable[[Document, LastingChange], LastingChange] = lambda _pod, change: change
+    has_remedies: bool = True
 
     def competitors(self, pod: Document) -> list[str]:
         """Returns the names of the pending pods that could take a GPU that the pod's workload releases."""
@@ -102,6 +104,11 @@ class NamespaceView:
         rules = ["nodeSelector", "affinity", *(() if claims or short_forms(pod) else ["resourceClaims"])]
         is_placed_alike = all(old["spec"].get(rule) == pod["spec"].get(rule) for rule in rules)
         return is_placed_alike and len(held) >= len(wanted) and all(map(_covers, held, wanted))
+
+
+def for_remedies(view: NamespaceView | None) -> NamespaceView | None:
+    """Returns the view if remedies may rely on it."""
+    return view if view and view.has_remedies else None
 
 
 def requested_by(pod: Document, claims: Sequence[Document]) -> list[RequestedDevices]:

@@ -1,0 +1,130 @@
+"""The web page gives the same cause as `why` for a pod without a node, to a tenant and to an administrator."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+import pytest
+
+from vgpu_kube.scheduling import holds
+from vgpu_kubectl.features.ui.reading import PageReader
+from vgpu_testkit.kubectl.api_server import ApiServer
+from vgpu_testkit.kubectl.documents import CLASSES, our_pod, share_device, slice_of
+from vgpu_testkit.kubectl.in_process import opened_api
+from vgpu_testkit.kubectl.tenant import NO_ROOM, Tenant
+
+TAINTED = "0/1 nodes are available: 1 node(s) had untolerated taint(s)."
+TAINT = {"key": "team", "value": "ml", "effect": "NoSchedule"}
+ROLLOUT = "the rolling update of Deployment default/web has no room for the new pod beside its predecessor default/old"
+NO_GPU = "no GPU has room for 50Gi"
+TOO_LARGE = "container main needs 50Gi"
+
+
+def page_of(tenant: Tenant) -> dict[str, list[str]]:
+    with opened_api(tenant.terminal) as api:
+        return {entry["pod"]: entry["reasons"] for entry in PageReader(api).read(())["waiting"]}
+
+
+def rollout(tenant, name="web", suffix="", **spec):
+    web = tenant.workload("Deployment", name, 50, replicas=1, **spec)
+    tenant.running(f"old{suffix}", 50, tenant.revision(web, 1, 50))
+    tenant.pending(f"new{suffix}", 50, NO_ROOM, tenant.revision(web, 2, 50))
+
+
+def rollout_that_stops_first(tenant):
+    rollout(tenant, strategy={"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}})
+
+
+def full_gpu(tenant):
+    tenant.running("old", 50)
+    return tenant.pending("new", 50, NO_ROOM)
+
+
+def missing_toleration(tenant):
+    tenant.objects["nodes"][0]["spec"] = {"taints": [TAINT]}
+    tenant.running("old", 8, tolerations=[TAINT])
+    tenant.pending("new", 8, "0/2 nodes are available: 1 node(s) had untolerated taint(s), 1 cannot allocate all claims.")
+
+
+def held_node(tenant):
+    tenant.objects["nodes"][0]["spec"] = {"taints": [{"key": holds.KEY, "value": "1234", "effect": "NoSchedule"}]}
+    now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    tenant.warn(tenant.running("old", 8), holds.REASON_PREEMPTED, "preempted on node node-a", lastTimestamp=now)
+    tenant.pending("new", 8, TAINTED)
+
+
+def preempting(tenant):
+    tenant.warn(full_gpu(tenant), holds.REASON_PREEMPTING, "it preempts 1 pod")
+    tenant.objects["events"][-1]["type"] = "Normal"
+
+
+def deleted_claim(tenant):
+    tenant.pending("new", 8, "")
+    tenant.objects["resourceclaims"].clear()
+
+
+def missing_claim(tenant):
+    spec = {"containers": [], "resourceClaims": [{"name": "main", "resourceClaimName": "shared"}]}
+    tenant.add("Pod", "new", spec=spec, status={"phase": "Pending"})
+
+
+def expired_events(tenant):
+    tenant.pending("new", 8, "0/1 nodes are available: 1 node(s) didn't have free ports for the requested pod ports.")
+
+
+@pytest.mark.parametrize("is_administrator", [False, True], ids=["tenant", "administrator"])
+@pytest.mark.parametrize(
+    ("arrange", "for_tenant", "for_administrator"),
+    [
+        (rollout, ROLLOUT, ROLLOUT),
+        (rollout_that_stops_first, NO_GPU, ROLLOUT),
+        (full_gpu, NO_GPU, TOO_LARGE),
+        (missing_toleration, "it lacks a toleration", "it cannot be scheduled to any GPU node"),
+        (held_node, "pod old was preempted", "it cannot be scheduled to any GPU node"),
+        (preempting, "it preempts 1 pod", TOO_LARGE),
+        (deleted_claim, *["the ResourceClaim that Kubernetes generated for it was deleted"] * 2),
+        (missing_claim, *["its ResourceClaim shared does not exist in the namespace default"] * 2),
+        (expired_events, "free capacity is unknown", "Kubernetes reports: 0/1 nodes"),
+    ],
+    ids=lambda value: getattr(value, "__name__", ""),
+)
+def test_page_and_why_give_one_cause(tenant, arrange, for_tenant, for_administrator, is_administrator):
+    cluster = {"nodes": [{"metadata": {"name": "node-a"}}], "deviceclasses": list(CLASSES), "devicetaintrules": []}
+    tenant.objects |= cluster | {"resourceslices": [slice_of("node-a", share_device(0))]}
+    arrange(tenant)
+    if is_administrator:
+        tenant.terminal.hidden = []
+        tenant.objects["pods"].append(our_pod("dra-plugin", node="node-a", port=9401))
+    else:
+        for resource in (*cluster, "resourceslices"):
+            del tenant.objects[resource]
+
+    on_page, of_why = (reasons[0].partition("; ")[0] for reasons in (page_of(tenant)["default/new"], tenant.why("new")))
+
+    assert on_page == of_why
+    assert on_page.startswith(for_administrator if is_administrator else for_tenant)
+
+
+@pytest.mark.parametrize("arrange", [rollout, missing_toleration])
+def test_page_prints_no_command_that_changes_a_workload(tenant, arrange):
+    tenant.objects["nodes"] = [{}]
+    arrange(tenant)
+    del tenant.objects["nodes"]
+
+    reasons = page_of(tenant)["default/new"]
+
+    assert (bool(reasons), "kubectl patch" in str(reasons), "maxSurge" in str(reasons)) == (True, False, False)
+
+
+def test_more_stalled_rollouts_need_no_more_requests(tenant, monkeypatch):
+    paths, answer, counts = [], ApiServer.answer, []
+    monkeypatch.setattr(ApiServer, "answer", lambda server, path: paths.append(path) or answer(server, path))
+    for numbers in (range(6), range(6, 30)):
+        for number in numbers:
+            rollout(tenant, f"web{number}", str(number))
+        paths.clear()
+        stalled = [reasons for reasons in page_of(tenant).values() if reasons[0].startswith("the rolling update")]
+        counts.append((len(stalled), len(paths)))
+
+    assert counts == [(6, counts[0][1]), (30, counts[0][1])]
+    assert paths
