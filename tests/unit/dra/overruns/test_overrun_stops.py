@@ -325,6 +325,18 @@ async def test_memory_counted_twice_through_ipc_stops_no_container(scene, greedy
     await assert_stopped_at_the_third_poll(scene)
 
 
+async def test_memory_of_a_dead_pid_counts_for_its_container(scene, greedy):
+    scene.use(greedy, 8192)
+    await scene.poll(MANY)
+    scene.exit_process(greedy.pid)
+    scene.use(greedy, 8194)  # a changed amount is located again
+    await scene.poll(MANY)
+
+    scene.use(greedy, 8194, 8192)
+
+    await assert_stopped_at_the_third_poll(scene)
+
+
 async def test_reused_pid_does_not_charge_its_former_memory_to_another_container(scene, greedy):
     other = new_pod("other")
 
