@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import threading
 from typing import Any
 
 import pytest
@@ -13,7 +14,7 @@ from vgpu_dra.slices.policy.features import Features
 from vgpu_kubectl.model.documents import AllocatedDevice, PublishedGpu, claims_in, slices_in
 from vgpu_kubectl.transport.deprecated import split_items
 from vgpu_kubectl.transport.errors import ApiFailed
-from vgpu_kubectl.transport.pages import Page
+from vgpu_kubectl.transport.pages import Page, PageParserPool
 from vgpu_kubectl.transport.text import parse_items
 from vgpu_state.claims import DeviceKind
 from vgpu_testkit.dra.values import INVENTORY
@@ -141,3 +142,13 @@ def test_next_page_of_custom_resources_is_found_after_the_items() -> None:
 
 def test_deprecated_split_returns_the_text_after_each_metadata_key() -> None:
     assert split_items(page({"metadata": {"name": "a"}}, {"metadata": {}})) == ['{"name":"a"}},', "{}}]}"]
+
+
+def test_closed_pool_leaves_nothing_to_the_interpreters_exit() -> None:
+    earlier = set(threading.enumerate())
+    pool = PageParserPool()
+    assert list(pool.read(len, iter([Page(b"ab", is_compressed=False, most_bytes=1000)] * 2))) == [2, 2]
+
+    pool.close()
+
+    assert set(threading.enumerate()) - earlier == set()

@@ -102,9 +102,10 @@ class PageParserPool:
             yield running.popleft().result()
 
     def close(self) -> None:
+        """Waits for the processes. Python's exit would do so too, but prints a traceback if the pool closes at that moment."""
         with self._lock:
             if self._processes:
-                self._processes.shutdown(wait=False, cancel_futures=True)
+                self._processes.shutdown(cancel_futures=True)
 
     def _pool(self) -> ProcessPoolExecutor:
         """Returns the pool. It is created on first use, because even an idle pool starts multiprocessing's resource tracker."""
