@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from typing import Any, TypeVar
 
@@ -26,6 +27,19 @@ class FieldError(ShapeError):
         super().__init__(f"field {field} {words}")
         self.field = field
         self.words = words
+
+
+def parse_versioned(raw: bytes, *, schema: int) -> Mapping[str, Any]:
+    """Returns the JSON object in `raw`. Raises ShapeError unless it is one, and has this `schema`."""
+    try:
+        doc = json.loads(raw)
+    except (ValueError, RecursionError) as exc:
+        raise ShapeError(f"the document is not JSON: {exc}") from exc
+    if not isinstance(doc, dict):
+        raise ShapeError("the document is not an object")
+    if (found := whole(doc, "schema")) != schema:
+        raise ShapeError(f"the schema is {found}, but this version reads {schema}")
+    return doc
 
 
 def text(doc: Mapping[str, Any], field: str) -> str:

@@ -270,6 +270,16 @@ def test_identity_is_the_start_time_whatever_the_command_is_called(procfs: Procf
     assert procfs.identify(42) == ProcessIdentity(pid=42, started_ticks=123456)
 
 
+@pytest.mark.parametrize(
+    ("state", "started_ticks", "has_exited", "is_running"),
+    [("S", 7, False, True), ("S", 8, False, False), ("Z", 7, True, False), ("X", 7, True, False)],
+)
+def test_process_runs_until_it_exits_or_its_pid_is_reused(procfs, tmp_path, state, started_ticks, has_exited, is_running):
+    proc_file(tmp_path, 42, "stat", f"42 (a) Z (b) {state} {'0 ' * 18}{started_ticks} 0\n")
+
+    assert (procfs.has_exited(42), procfs.is_running(ProcessIdentity(pid=42, started_ticks=7))) == (has_exited, is_running)
+
+
 @pytest.mark.parametrize("content", ["", "42", "42 (x) S 1"])
 def test_process_that_is_gone_has_no_identity(procfs: Procfs, tmp_path: Path, content: str) -> None:
     proc_file(tmp_path, 42, "stat", content)

@@ -97,7 +97,7 @@ async def test_dead_pid_of_a_share_is_not_foreign_until_another_process_has_its_
     assert (scene.told, scene.memory()) == ([], {})
 
     (scene.tree.proc / str(web.pid)).mkdir()
-    (scene.tree.proc / f"{web.pid}/stat").write_text(f"{web.pid} (Xorg) S")
+    (scene.tree.proc / f"{web.pid}/stat").write_text(f"{web.pid} (Xorg) S {'0 ' * 18}2000 0\n")
     scene.use(web, 50000)
     await scene.poll(5)
     assert scene.memory() == {"true": 50000}

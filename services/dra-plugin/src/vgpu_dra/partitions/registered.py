@@ -12,18 +12,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
 
-import structlog
-
-from vgpu_daemon.faults import Fault
 from vgpu_daemon.kernel.cgroup import ContainerCgroup
 from vgpu_daemon.kernel.procfs import ProcessIdentity, Procfs
+from vgpu_daemon.saved_file import SavedFile
 from vgpu_dra.tree.ledger import Ledger
-from vgpu_state import durable, jsonshape
-from vgpu_state.errors import MalformedInput, VgpuError
+from vgpu_state import jsonshape
+from vgpu_state.errors import MalformedInput
 from vgpu_state.files.pids import MAX_PIDS
 from vgpu_state.ids import RuntimeId, parse_runtime_id
-
-_log = structlog.get_logger()
 
 SCHEMA = 1  # of registered-processes.json
 _MAX_EXITED = 8  # of one container. NVML can list a process after its exit
@@ -35,21 +31,15 @@ class RegisteredProcesses:
     """The file registered-processes.json in the manager directory. Its methods block, and any thread may call them."""
 
     def __init__(self, manager_dir: Path, ledger: Ledger, procfs: Procfs) -> None:
-        self._path = manager_dir / "registered-processes.json"
+        self._file = SavedFile(manager_dir / "registered-processes.json", "registrations", is_synced=False)
         self._ledger = ledger
         self._procfs = procfs
         self._by_container: _ByContainer = {}  # the latest first; replaced as a whole, so that readers need no lock
         self._writing = threading.Lock()
-        self._unsaved = Fault()
 
     def recover(self) -> None:
         """Takes over what the previous dra-plugin has stored."""
-        try:
-            self._by_container = decode_processes(self._path.read_bytes())
-        except FileNotFoundError:
-            return
-        except (OSError, VgpuError) as exc:
-            _log.error("saved registrations are unusable", reason=f"{self._path}: {exc}")
+        self._by_container = self._file.read(decode_processes) or {}
 
     def add(self, runtime_id: RuntimeId, pids: Sequence[int]) -> None:
         """Notes that these processes of the container have registered. A repeated call writes nothing."""
@@ -59,11 +49,11 @@ class RegisteredProcesses:
             if new := [identity for identity in identities if identity not in earlier]:
                 others = {other: processes for other, processes in self._by_container.items() if self._ledger.find(other)}
                 self._by_container = others | {runtime_id: self._prune([*new, *earlier])}
-                self._write()
+                self._file.write(encode_processes(self._by_container))
 
     def is_running_in(self, runtime_id: RuntimeId) -> bool:
         """Returns whether a process that has registered in this container is still running."""
-        return any(map(self._is_running, self._by_container.get(runtime_id, ())))
+        return any(map(self._procfs.is_running, self._by_container.get(runtime_id, ())))
 
     def container_of(self, pid: int) -> ContainerCgroup | None:
         """Returns the container in which a process with this PID has registered, while it has its partition."""
@@ -73,21 +63,9 @@ class RegisteredProcesses:
         return None
 
     def _prune(self, processes: Sequence[ProcessIdentity]) -> list[ProcessIdentity]:
-        exited = [process for process in processes if not self._is_running(process)]
+        exited = [process for process in processes if not self._procfs.is_running(process)]
         forgotten = set(exited[_MAX_EXITED:])
         return [process for process in processes if process not in forgotten][:MAX_PIDS]
-
-    def _is_running(self, process: ProcessIdentity) -> bool:
-        return not self._procfs.has_exited(process.pid) and self._procfs.identify(process.pid) == process
-
-    def _write(self) -> None:
-        try:
-            durable.replace_file_unsynced(self._path, encode_processes(self._by_container), mode=0o600)
-        except VgpuError as exc:
-            if self._unsaved.begins(str(exc)):
-                _log.error("failed to save the registrations", reason=str(exc))
-        else:
-            self._unsaved.end()
 
 
 def encode_processes(by_container: _ByContainer) -> bytes:
@@ -103,9 +81,7 @@ def decode_processes(raw: bytes) -> dict[RuntimeId, list[ProcessIdentity]]:
         MalformedInput: the bytes are something else.
     """
     try:
-        document = jsonshape.mapping({"processes": json.loads(raw)}, "processes")
-        if (schema := jsonshape.whole(document, "schema")) != SCHEMA:
-            raise jsonshape.ShapeError(f"the schema is {schema}, but this version reads {SCHEMA}")
+        document = jsonshape.parse_versioned(raw, schema=SCHEMA)
         containers = jsonshape.mapping(document, "containers")
         return {
             parse_runtime_id(runtime_id): [

@@ -92,9 +92,7 @@ def decode_ratios(raw: bytes) -> Ratios:
         MalformedInput: the bytes are something else.
     """
     try:
-        document = jsonshape.mapping({"ratios": json.loads(raw)}, "ratios")
-        if (schema := jsonshape.whole(document, "schema")) != SCHEMA:
-            raise jsonshape.ShapeError(f"the schema is {schema}, but this version reads {SCHEMA}")
+        document = jsonshape.parse_versioned(raw, schema=SCHEMA)
         pinned = jsonshape.mapping(document, "pinned")
         return Ratios(
             cores_percent=parse_ratio(str(document.get("cores_percent"))),
@@ -123,9 +121,7 @@ def decode_kinds(raw: bytes) -> frozenset[DeviceKind]:
         MalformedInput: the bytes are something else.
     """
     try:
-        document = jsonshape.mapping({"kinds": json.loads(raw)}, "kinds")
-        if (schema := jsonshape.whole(document, "schema")) != KINDS_SCHEMA:
-            raise jsonshape.ShapeError(f"the schema is {schema}, but this version reads {KINDS_SCHEMA}")
+        document = jsonshape.parse_versioned(raw, schema=KINDS_SCHEMA)
         if document.get("kinds") not in (["gpu"], ["vgpu"], ["gpu", "vgpu"]):
             raise jsonshape.ShapeError("kinds must list gpu, vgpu or both")
     except (ValueError, jsonshape.ShapeError) as exc:

@@ -32,6 +32,12 @@ class ProcessIdentity:
 
 
 @dataclass(frozen=True, slots=True)
+class _Stat:
+    identity: ProcessIdentity
+    has_exited: bool
+
+
+@dataclass(frozen=True, slots=True)
 class _Lookup:
     """The cgroup directory of a container, or None. `is_certain` is false when a candidate directory could not be read."""
 
@@ -55,18 +61,17 @@ class Procfs:
 
     def identify(self, pid: int) -> ProcessIdentity | None:
         """The process that has `pid` now. None when there is none."""
-        raw = self._read(pid, "stat")
-        if raw is None:
-            return None
-        # Field 2 is the command's name in parentheses, and may contain spaces and parentheses itself: the other fields are
-        # counted from the last closing one. The start time is field 22.
-        fields = raw.rpartition(")")[2].split()
-        return ProcessIdentity(pid=pid, started_ticks=int(fields[19])) if len(fields) > 19 else None
+        process = self._stat(pid)
+        return None if process is None else process.identity
 
     def has_exited(self, pid: int) -> bool:
         """Whether the process is gone, or is a zombie: its parent has not collected its exit status."""
-        raw = self._read(pid, "stat")
-        return raw is None or raw.rpartition(")")[2].split()[:1] in (["Z"], ["X"])
+        process = self._stat(pid)
+        return process is None or process.has_exited
+
+    def is_running(self, identity: ProcessIdentity) -> bool:
+        """Whether this very process still runs. A later one with its PID does not count."""
+        return self._stat(identity.pid) == _Stat(identity, has_exited=False)
 
     def locate(self, pid: int) -> cgroup.ContainerCgroup | cgroup.AmbiguousCgroup | None:
         """The pod and container of the process, by its cgroups. None when it is in no pod, or gone."""
@@ -222,6 +227,14 @@ class Procfs:
                 place = _find_container(root, container_id)
                 is_certain &= place.is_certain
         return place if self._cache(container_id, place.directory) else _Lookup(None, is_certain)
+
+    def _stat(self, pid: int) -> _Stat | None:
+        # Field 2 is the command's name in parentheses, and may contain spaces and parentheses itself: the other fields are
+        # counted from the last closing one. The state is field 3, and the start time field 22.
+        fields = (self._read(pid, "stat") or "").rpartition(")")[2].split()
+        if len(fields) <= 19:
+            return None
+        return _Stat(ProcessIdentity(pid=pid, started_ticks=int(fields[19])), has_exited=fields[0] in ("Z", "X"))
 
     def _status(self, pid: int, name: str) -> list[str]:
         return _words(self._read(pid, "status") or "", name)

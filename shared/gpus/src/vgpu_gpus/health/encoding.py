@@ -50,11 +50,7 @@ def decode_health(raw: bytes) -> NodeHealth:
         HealthUnusable: not JSON, a field missing or of another type, or another schema.
     """
     try:
-        doc = json.loads(raw)
-        if not isinstance(doc, dict):
-            raise jsonshape.ShapeError("the document is not an object")
-        if (schema := jsonshape.whole(doc, "schema")) != SCHEMA:
-            raise jsonshape.ShapeError(f"its schema is {schema}, this version reads {SCHEMA}")
+        doc = jsonshape.parse_versioned(raw, schema=SCHEMA)
         gpus = jsonshape.mapping(doc, "gpus")
         migs = jsonshape.mapping({"migs": {}, **doc}, "migs")
         return NodeHealth(
@@ -64,7 +60,7 @@ def decode_health(raw: bytes) -> NodeHealth:
             gpus={ids.parse_gpu_uuid(uuid): _decode_device(jsonshape.mapping(gpus, uuid)) for uuid in gpus},
             migs={ids.parse_mig_uuid(uuid): _decode_device(jsonshape.mapping(migs, uuid)) for uuid in migs},
         )
-    except (ValueError, RecursionError, VgpuError) as exc:
+    except (ValueError, VgpuError) as exc:
         raise HealthUnusable(f"the saved GPU health state is unusable: {exc}") from exc
 
 

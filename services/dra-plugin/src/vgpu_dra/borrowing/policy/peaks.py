@@ -78,9 +78,7 @@ def decode_peaks(raw: bytes) -> dict[GpuUuid, int]:
         MalformedInput: the bytes are something else.
     """
     try:
-        document = jsonshape.mapping({"peaks": json.loads(raw)}, "peaks")
-        if (schema := jsonshape.whole(document, "schema")) != SCHEMA:
-            raise jsonshape.ShapeError(f"the schema is {schema}, but this version reads {SCHEMA}")
+        document = jsonshape.parse_versioned(raw, schema=SCHEMA)
         gpus = jsonshape.mapping(document, "gpus")
         return {parse_gpu_uuid(gpu_uuid): jsonshape.whole(gpus, gpu_uuid) for gpu_uuid in gpus}
     except (ValueError, jsonshape.ShapeError) as exc:
