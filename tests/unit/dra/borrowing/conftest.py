@@ -24,3 +24,11 @@ async def photos(scene, llm):
 async def media(scene, photos):
     """The third share leaves 4803 MiB to lend."""
     return await scene.run("media", "1Gi")
+
+
+@pytest.fixture
+async def busy(scene, llm, media):
+    """Lets `llm` hold 5120 MiB beside the desktop, which leaves 2066 MiB free."""
+    scene.hold(600)
+    scene.use(llm, 5120)
+    await scene.poll()

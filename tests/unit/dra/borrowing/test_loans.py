@@ -301,6 +301,12 @@ def advance(scene, virtual_time):
     return advance
 
 
+async def queries_in_a_minute(scene, advance):
+    scene.reads = 0
+    await advance(60)
+    return scene.reads
+
+
 @pytest.mark.parametrize("has_context", [True, False])
 @pytest.mark.parametrize("freeing_s", [0, 3])
 async def test_running_borrower_has_freed_memory_within_a_second(scene, llm, photos, media, advance, has_context, freeing_s):
@@ -321,19 +327,14 @@ async def test_running_borrower_has_freed_memory_within_a_second(scene, llm, pho
         assert scene.limit(photos) == 5315
 
         await advance(20)
-        scene.reads = 0
-        await advance(60)
-        assert scene.reads == 12 + 1
+        assert await queries_in_a_minute(scene, advance) == 12 + 1
 
 
 async def test_loan_beside_a_borrower_without_a_process_causes_few_queries(scene, llm, photos, media, advance):
     scene.use(llm, 5120)
     async with run.background_tasks({"overruns": scene.watch.serve(), "loans": scene.lender.serve()}):
         await advance(31)
-        scene.reads = 0
-        await advance(60)
-
-    assert scene.reads == 12 + 1
+        assert await queries_in_a_minute(scene, advance) == 12 + 1
 
 
 async def test_freed_memory_is_lent_within_one_poll_and_idle_borrowers_cause_few_queries(scene, llm, photos, media, advance):
@@ -350,6 +351,4 @@ async def test_freed_memory_is_lent_within_one_poll_and_idle_borrowers_cause_few
         assert scene.limit(photos) == 5315
 
         await advance(20)
-        scene.reads = 0
-        await advance(60)
-        assert scene.reads == 12 + 1
+        assert await queries_in_a_minute(scene, advance) == 12 + 1
