@@ -89,6 +89,15 @@ def test_share_without_history_is_counted_with_the_reason(shares):
     assert "add components/monitor" in third
 
 
+def test_stop_of_an_idle_share_that_is_too_large_is_offered_instead_of_its_edit(shares):
+    shares.add(gib=10, peak_gib=2, observed_s=4 * DAY, idle_s=3 * DAY)
+
+    assert [line for line in shares.lines() if line.startswith(("Edit", "Stop"))] == [
+        "Edit by hand.",
+        "Stop what is no longer needed. What you stop needs none of the changes above.",
+    ]
+
+
 def test_share_that_was_never_used_is_idle_and_gets_no_size(shares):
     shares.add(peak_gib=0, compute_peak_percent=0, idle_s=2 * DAY)
 

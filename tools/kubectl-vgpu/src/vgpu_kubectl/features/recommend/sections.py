@@ -22,6 +22,7 @@ _HEADINGS = {
     (Effect.STOP, True): "Stop what is no longer needed.",
     (Effect.STOP, False): "Stop by hand what is no longer needed.",
 }
+_INSTEAD = "What you stop needs none of the changes above."
 
 
 class _Entry(NamedTuple):
@@ -38,11 +39,15 @@ _Entries = dict[_Entry, list[str]]
 def format_actions(named: Iterable[tuple[str, Action]]) -> Iterator[RenderableType]:
     """Yields the sections. Each action comes with the name of its row, and is printed once."""
     sections: dict[tuple[Effect, bool], dict[str, _Entries]] = {key: {} for key in _HEADINGS}
+    stopped: set[str] = set()
+    changed: set[str] = set()
     for name, action in named:
+        (stopped if action.effect is Effect.STOP else changed).add(name)
         risk, entry = _split(action)
         sections[action.effect, bool(action.command)].setdefault(risk, {}).setdefault(entry, []).append(name)
     for key, by_risk in sections.items():
-        yield from ("", _HEADINGS[key]) if by_risk else ()
+        is_alternative = key[0] is Effect.STOP and bool(stopped & changed)
+        yield from ("", f"{_HEADINGS[key]} {_INSTEAD}" if is_alternative else _HEADINGS[key]) if by_risk else ()
         for risk, entries in sorted(by_risk.items()):
             yield from [f"  Risk: {risk}."] if risk else ()
             yield from _format_entries(entries)
