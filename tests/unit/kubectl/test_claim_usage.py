@@ -51,6 +51,12 @@ def test_viewer_gets_a_row_per_pod_and_the_age_of_its_usage(terminal: Terminal, 
     assert scope == "Only namespace default is shown. Other namespaces may use the same GPUs."
 
 
+def test_usage_from_a_node_whose_clock_is_ahead_is_up_to_a_second_old(terminal: Terminal) -> None:
+    terminal.objects["resourceclaims"] = [published(small(), reading(), age_s=-3600)]
+
+    assert lines(terminal, "top")[2].startswith("Usage is from the claims' status and up to 1s old.")
+
+
 def test_describe_has_the_limits_the_usage_and_the_history(terminal: Terminal) -> None:
     terminal.objects["resourceclaims"] = [published(small(), reading(idle_s=5400, at_memory_limit_s=300), age_s=3600)]
 

@@ -192,7 +192,8 @@ def _age_notes(published: Iterable[NodeUsage]) -> list[str]:
     ages_s = [part.age_s or 0 for use in published for container in (*use.containers, *use.exited) for part in container.parts]
     if not ages_s:
         return []
-    return [f"Usage is from the claims' status and up to {format_duration(max(ages_s))} old. Nodes update it when it changes."]
+    age = format_duration(max(*ages_s, 1))
+    return [f"Usage is from the claims' status and up to {age} old. Nodes update it when it changes."]
 
 
 def _where(nodes: Sequence[str], asked: int) -> str:
