@@ -1,5 +1,7 @@
 """A file that a service keeps for its next process."""
 
+import shutil
+
 import pytest
 from structlog.testing import capture_logs
 
@@ -31,12 +33,15 @@ def test_unusable_file_is_logged_with_its_path(tmp_path, create):
     assert [(log["event"], str(path) in log["reason"]) for log in logs] == [("saved sizes are unusable", True)]
 
 
-def test_failed_write_is_logged_once_and_ends_with_the_next_success(tmp_path):
-    file = SavedFile(tmp_path / "missing/sizes.json", "sizes")
+def test_failed_write_is_logged_once_until_one_has_succeeded(tmp_path):
+    folder = tmp_path / "state"
+    file = SavedFile(folder / "sizes.json", "sizes")
+
     with capture_logs() as logs:
-        assert [file.write(b"8Gi"), file.write(b"8Gi")] == [False, False]
-    assert [(log["event"], log["reason"]) for log in logs] == [("failed to save the sizes", file.write_fault)]
+        results = [file.write(b"8Gi"), file.write(b"8Gi")]
+        folder.mkdir()
+        results.append(file.write(b"8Gi"))
+        shutil.rmtree(folder)
+        results.append(file.write(b"8Gi"))
 
-    (tmp_path / "missing").mkdir()
-
-    assert (file.write(b"8Gi"), file.write_fault) == (True, "")
+    assert (results, [log["event"] for log in logs]) == ([False, False, True, False], ["failed to save the sizes"] * 2)

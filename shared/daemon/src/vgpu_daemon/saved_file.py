@@ -26,11 +26,6 @@ class SavedFile:
         self._replace = durable.replace_file if is_synced else durable.replace_file_unsynced
         self._unsaved = Fault()
 
-    @property
-    def write_fault(self) -> str:
-        """Why the last write failed, or "" if it succeeded."""
-        return self._unsaved.reason
-
     def read(self, decode: Callable[[bytes], _T]) -> _T | None:
         """Returns the decoded content, or None if the file is missing or unusable."""
         try:

@@ -11,7 +11,7 @@ from typing import Any
 
 import structlog
 
-from vgpu_daemon.saved_file import SavedFile
+from vgpu_daemon.faults import Fault
 from vgpu_daemon.waiting import is_set_within
 from vgpu_daemon.workers import Workers
 from vgpu_dra.claims.policy import occupancy
@@ -24,8 +24,9 @@ from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_kube.pools.configuration import LabelSource, PoolConfiguration
 from vgpu_kube.pools.files import ConfigFiles
+from vgpu_state import durable
 from vgpu_state.claims import DeviceKind
-from vgpu_state.errors import NotReady
+from vgpu_state.errors import NotReady, VgpuError
 from vgpu_state.ids import DeviceName
 from vgpu_state.layout import Layout
 
@@ -50,16 +51,16 @@ class NodePool:
         self._check_limits = check_limits
         self._node = node
         self._ledger = ledger
-        root = Path(agent.root)
-        self._file = SavedFile(root / "ratios.json", "ratios")
-        self.switch = KindSwitch(root / "device-kinds.json", prepared=self._prepared, inventory=node.inventory)
+        self._path = Path(agent.root) / "ratios.json"
+        self.switch = KindSwitch(self._path.with_name("device-kinds.json"), prepared=self._prepared, inventory=node.inventory)
         self._stored: Ratios | None = None
         self._is_due = asyncio.Event()
+        self._unsaved = Fault()
         self._rules: PublishRules | None = flags
         self._configuration: PoolConfiguration[PublishRules] | None = None
         self.preview: PoolPreview | None = None
         if config_dir is not None:
-            files = ConfigFiles(directory=config_dir, saved=root / "last-config.yaml")
+            files = ConfigFiles(directory=config_dir, saved=self._path.with_name("last-config.yaml"))
             parse = partial(policy.parse_configuration, flags=flags)
             self._configuration = PoolConfiguration(files, policy.SELECTION, parse, on_change=self._is_due.set)
             self.preview = PoolPreview(node, files, parse)
@@ -69,10 +70,7 @@ class NodePool:
     @property
     def fault(self) -> str | None:
         """Why the selected configuration is not in effect."""
-        if self._configuration is None:
-            return None
-        unsaved = self._file.write_fault and f"the ratios cannot change: {self._file.write_fault}"
-        return self._configuration.fault or unsaved or self.switch.fault
+        return None if self._configuration is None else self._configuration.fault or self._unsaved.reason or self.switch.fault
 
     @property
     def why_unready(self) -> str | None:
@@ -106,9 +104,15 @@ class NodePool:
     def recover(self) -> None:
         """Restores the ratios and kinds under which claims were made. Blocks. Call it with the writer lock, before serving."""
         self.switch.recover()
-        if self._configuration is not None and (stored := self._file.read(policy.decode_ratios)) is not None:
-            self._stored = stored
-            self._node.rules = replace(self._node.rules, ratios=stored)
+        if self._configuration is None or not self._path.exists():
+            return
+        try:
+            with durable.storage("read", self._path):
+                self._stored = policy.decode_ratios(self._path.read_bytes())
+        except VgpuError as exc:
+            _log.error("saved ratios are unusable", reason=f"{self._path}: {exc}")
+            return
+        self._node.rules = replace(self._node.rules, ratios=self._stored)
 
     async def serve(self, labels: LabelSource, *, on_change: Callable[[], None]) -> None:
         """Follows the configuration until cancelled. `on_change` is called after `rules` has changed."""
@@ -162,7 +166,13 @@ class NodePool:
 
     def _store(self, ratios: Ratios) -> bool:
         """Saves the ratios for the next process. Returns whether they are on disk."""
-        if ratios != self._stored and not self._file.write(policy.encode_ratios(ratios)):
+        try:
+            if ratios != self._stored:
+                durable.replace_file(self._path, policy.encode_ratios(ratios), mode=0o600)
+        except VgpuError as exc:
+            if self._unsaved.begins(f"the ratios cannot change: {exc}"):
+                _log.error("failed to save the ratios", reason=str(exc))
             return False
         self._stored = ratios
+        self._unsaved.end()
         return True
