@@ -34,12 +34,12 @@ def test_a_pending_companion_is_explained_by_its_own_gpu_while_others_are_free(t
     terminal.objects["resourceslices"] = [*SLICES, slice_of("node-b", share_device(3))]
     terminal.objects["nodes"] = [{"metadata": {"name": "node-b"}, "spec": {"unschedulable": True}}]
 
-    first, second = _why(terminal, pod_with("more", "more", node=""), extension_claim("more", gib=76) | {"status": {}})
+    cause, role = _why(terminal, pod_with("more", "more", node=""), extension_claim("more", gib=76) | {"status": {}})
 
-    assert first == COMPANION
-    assert second.startswith("request gpu, whose selectors match 1 of the GPUs (NVIDIA H100 80GB HBM3), needs 76Gi")
-    assert "72Gi and 70 % left (node-a, GPU 3)" in second
-    assert "without" not in second  # only its own target is in the way
+    assert role == COMPANION
+    assert cause.startswith("request gpu, whose selectors match 1 of the GPUs (NVIDIA H100 80GB HBM3), needs 76Gi")
+    assert "72Gi and 70 % left (node-a, GPU 3)" in cause
+    assert "without" not in cause  # only its own target is in the way
 
 
 def test_a_terminating_companion_is_explained_by_the_event_on_its_target(terminal: Terminal) -> None:

@@ -79,7 +79,7 @@ def test_template_is_explained_until_its_claim_exists(terminal: Terminal) -> Non
     terminal.objects["resourceclaimtemplates"] = [template]
     status = {"phase": "Pending", "resourceClaimStatuses": [{"name": "gpu", "resourceClaimName": "waiting"}]}
 
-    assert reasons(terminal, resourceClaims=FROM_TEMPLATE) == [Mentions("100Gi")]
+    assert reasons(terminal, resourceClaims=FROM_TEMPLATE) == [Mentions("has not been created"), Mentions("100Gi")]
     assert reasons(terminal, {**PENDING, "status": status}, resourceClaims=FROM_TEMPLATE) == [Mentions("200Gi")]
 
 

@@ -120,7 +120,7 @@ def test_budget_with_room_is_no_cause(tenant: Tenant) -> None:
     tenant.running("other", 46)
     tenant.unclaimed("new", 8)
 
-    assert tenant.why("new") == [Mentions("free capacity is unknown")]
+    assert tenant.why("new") == ["its ResourceClaim has not been created yet"]
 
 
 def test_budget_is_named_without_amounts_if_they_depend_on_hidden_gpus(tenant: Tenant) -> None:

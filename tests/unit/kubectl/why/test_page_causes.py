@@ -10,6 +10,7 @@ from vgpu_kube.scheduling import holds
 from vgpu_kubectl.features.ui.reading import PageReader
 from vgpu_testkit.kubectl.api_server import ApiServer
 from vgpu_testkit.kubectl.documents import CLASSES, our_pod, share_device, slice_of
+from vgpu_testkit.kubectl.extended import extension_config
 from vgpu_testkit.kubectl.in_process import opened_api
 from vgpu_testkit.kubectl.tenant import NO_ROOM, Tenant
 
@@ -18,6 +19,10 @@ TAINT = {"key": "team", "value": "ml", "effect": "NoSchedule"}
 ROLLOUT = "the rolling update of Deployment default/web has no room for the new pod beside its predecessor default/old"
 NO_GPU = "no GPU has room for 50Gi"
 TOO_LARGE = "container main needs 50Gi"
+NOT_CREATED = "its ResourceClaim has not been created from the template share"
+NO_TEMPLATE = "its ResourceClaimTemplate share does not exist in the namespace default"
+
+for_both_users = pytest.mark.parametrize("is_administrator", [False, True], ids=["tenant", "administrator"])
 
 
 def page_of(tenant: Tenant) -> dict[str, list[str]]:
@@ -72,7 +77,59 @@ def expired_events(tenant):
     tenant.pending("new", 8, "0/1 nodes are available: 1 node(s) didn't have free ports for the requested pod ports.")
 
 
-@pytest.mark.parametrize("is_administrator", [False, True], ids=["tenant", "administrator"])
+def companion(tenant):
+    full_gpu(tenant)
+    tenant.objects["resourceclaims"][-1]["spec"]["devices"]["config"] = [extension_config(pod="old")]
+
+
+def uncreated_claim(tenant):
+    pod = tenant.unclaimed("new", 50)
+    pod["spec"]["resourceClaims"][0]["resourceClaimTemplateName"] = "share"
+    tenant.objects["resourceclaimtemplates"][-1]["metadata"]["name"] = "share"
+    return pod
+
+
+def uncreated_claim_of_short_form(tenant):
+    tenant.unclaimed("new", 8)
+
+
+def rejected_claim_on_full_gpu(tenant):
+    tenant.running("old", 50)
+    tenant.warn(uncreated_claim(tenant), "FailedResourceClaimCreation", "failed calling webhook")
+
+
+def unreadable_template(tenant):
+    uncreated_claim(tenant)
+    tenant.objects["resourceclaimtemplates"] = None
+
+
+def missing_template(tenant):
+    uncreated_claim(tenant)
+    tenant.objects["resourceclaimtemplates"].clear()
+
+
+def uncreated_and_missing_claim(tenant):
+    uncreated_claim(tenant)["spec"]["resourceClaims"].append({"name": "second", "resourceClaimName": "shared"})
+
+
+def uncreated_claim_of_another_driver(tenant):
+    full_gpu(tenant)["spec"]["resourceClaims"].append({"name": "nic", "resourceClaimTemplateName": "share"})
+    tenant.add("ResourceClaimTemplate", "share", spec={"spec": {"devices": {"requests": []}}})
+
+
+def set_up(tenant, arrange, *, is_administrator):
+    cluster = {"nodes": [{"metadata": {"name": "node-a"}}], "deviceclasses": list(CLASSES), "devicetaintrules": []}
+    tenant.objects |= cluster | {"resourceslices": [slice_of("node-a", share_device(0))]}
+    arrange(tenant)
+    if is_administrator:
+        tenant.terminal.hidden = []
+        tenant.objects["pods"].append(our_pod("dra-plugin", node="node-a", port=9401))
+    else:
+        for resource in (*cluster, "resourceslices"):
+            del tenant.objects[resource]
+
+
+@for_both_users
 @pytest.mark.parametrize(
     ("arrange", "for_tenant", "for_administrator"),
     [
@@ -85,24 +142,42 @@ def expired_events(tenant):
         (deleted_claim, *["the ResourceClaim that Kubernetes generated for it was deleted"] * 2),
         (missing_claim, *["its ResourceClaim shared does not exist in the namespace default"] * 2),
         (expired_events, "free capacity is unknown", "Kubernetes reports: 0/1 nodes"),
+        (companion, NO_GPU, TOO_LARGE),
+        (uncreated_claim, NOT_CREATED, NOT_CREATED),
+        (uncreated_claim_of_short_form, *["its ResourceClaim has not been created yet"] * 2),
+        (rejected_claim_on_full_gpu, NOT_CREATED, NOT_CREATED),
+        (unreadable_template, NOT_CREATED, NOT_CREATED),
+        (missing_template, NO_TEMPLATE, NO_TEMPLATE),
+        (uncreated_and_missing_claim, *["its ResourceClaim shared does not exist in the namespace default"] * 2),
+        (uncreated_claim_of_another_driver, NOT_CREATED, NOT_CREATED),
     ],
     ids=lambda value: getattr(value, "__name__", ""),
 )
 def test_page_and_why_give_one_cause(tenant, arrange, for_tenant, for_administrator, is_administrator):
-    cluster = {"nodes": [{"metadata": {"name": "node-a"}}], "deviceclasses": list(CLASSES), "devicetaintrules": []}
-    tenant.objects |= cluster | {"resourceslices": [slice_of("node-a", share_device(0))]}
-    arrange(tenant)
-    if is_administrator:
-        tenant.terminal.hidden = []
-        tenant.objects["pods"].append(our_pod("dra-plugin", node="node-a", port=9401))
-    else:
-        for resource in (*cluster, "resourceslices"):
-            del tenant.objects[resource]
+    set_up(tenant, arrange, is_administrator=is_administrator)
 
     on_page, of_why = (reasons[0].partition("; ")[0] for reasons in (page_of(tenant)["default/new"], tenant.why("new")))
 
     assert on_page == of_why
     assert on_page.startswith(for_administrator if is_administrator else for_tenant)
+
+
+@for_both_users
+@pytest.mark.parametrize("arrange", [full_gpu, uncreated_claim])
+def test_pod_that_is_being_deleted_does_not_wait_for_a_gpu(tenant, arrange, is_administrator):
+    deletion = {"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["example.com/keep"]}
+    set_up(tenant, lambda tenant: arrange(tenant)["metadata"].update(deletion), is_administrator=is_administrator)
+
+    assert tenant.why("new") == ["it stays Terminating until its finalizers are removed by their controllers: example.com/keep"]
+    assert page_of(tenant) == {}
+
+
+def test_template_of_a_namespace_that_the_user_cannot_read_is_not_called_missing(tenant):
+    tenant.terminal.hidden.remove("pods")
+    tenant.running("old", 8)
+    uncreated_claim(tenant)["metadata"]["namespace"] = "other"
+
+    assert page_of(tenant) == {"other/new": [NOT_CREATED]}
 
 
 @pytest.mark.parametrize("arrange", [rollout, missing_toleration])
@@ -128,3 +203,17 @@ def test_more_stalled_rollouts_need_no_more_requests(tenant, monkeypatch):
 
     assert counts == [(6, counts[0][1]), (30, counts[0][1])]
     assert paths
+
+
+def test_more_pods_without_their_template_need_no_more_requests(tenant, monkeypatch):
+    paths, answer, counts = [], ApiServer.answer, []
+    monkeypatch.setattr(ApiServer, "answer", lambda server, path: paths.append(path) or answer(server, path))
+    for numbers in (range(2), range(2, 10)):
+        for number in numbers:
+            tenant.unclaimed(f"new{number}", 8)
+        tenant.objects["resourceclaimtemplates"].clear()
+        paths.clear()
+        lacking = [reasons for reasons in page_of(tenant).values() if reasons[0].startswith("its ResourceClaimTemplate")]
+        counts.append((len(lacking), len(paths)))
+
+    assert counts == [(2, counts[0][1]), (10, counts[0][1])]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from functools import cache, partial
+from contextlib import suppress
+from functools import cache, cached_property, partial
 
 from vgpu_kube.documents import Document
 from vgpu_kube.fields import claim_names
@@ -17,6 +18,7 @@ from vgpu_kubectl.features.why.reports import scheduling_warnings
 from vgpu_kubectl.features.why.snapshot import Snapshot, full_name
 from vgpu_kubectl.features.why.tenant.limits import denying_quota, is_budget_denial
 from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import Forbidden
 
 _MAX_EVALUATIONS = 100  # of different pods in one refresh
 _REMEDY = "`kubectl vgpu why` prints the remedy"
@@ -64,7 +66,7 @@ class ObstacleFinder:
             name, template = names[entry["name"]], f"{namespace}/{entry.get('resourceClaimTemplateName')}"
             if claim := self._claims.get((namespace, name)) if name else self._templates.get(template):
                 claims.append(claim)
-            elif not name and (self._templates or "resourceclaimtemplates" not in self._api.hidden):
+            elif not name and self._sees_templates(namespace):
                 return [explain_missing_claim(pod, entry["name"])]
         # A denial names its pod, so only its kind is part of the key.
         denials = [(denying_quota(warning), is_budget_denial(warning)) for warning in warnings]
@@ -75,6 +77,19 @@ class ObstacleFinder:
             if not self._reasons[key] and (namespace in self._budgeted or any(map(any, denials))):
                 self._reasons[key] = self._explain_limits(pod, claims, warnings)
         return self._reasons.get(key, [])
+
+    def _sees_templates(self, namespace: str) -> bool:
+        if "resourceclaimtemplates" not in self._api.hidden:
+            return True
+        return namespace == self._api.namespace and (bool(self._templates) or self._can_list_own_templates)
+
+    @cached_property
+    def _can_list_own_templates(self) -> bool:
+        """Tells a namespace without templates from one in which the user may not list them."""
+        with suppress(Forbidden):
+            next(self._api.list_all("resourceclaimtemplates", namespace=self._api.namespace), None)
+            return True
+        return False
 
     def _explain_limits(self, pod: Document, claims: Sequence[Document], warnings: Sequence[str]) -> list[str]:
         """Returns only the cause. The remedies depend on the pod's controller, which the page does not read."""

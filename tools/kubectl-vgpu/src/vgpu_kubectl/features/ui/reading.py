@@ -59,7 +59,8 @@ class PageReader:
         pods = api.in_full().list_everywhere("pods", fieldSelector="status.phase=Pending")
         events = api.list_everywhere("events", fieldSelector="type=Warning,involvedObject.kind=Pod")
         classes = find_classes(api)
-        pending, warnings = list(pods), list(events)
+        pending = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]  # the others no longer wait for a GPU
+        warnings = list(events)
         of_pending: dict[Name, Document] = {}
         existing: set[str] = set()
         cluster = read_cluster(slices, record_claims(record_names(claims, existing), pending, of_pending), nodes, self._pods())

@@ -10,6 +10,7 @@ from vgpu_kube.fields import claim_names
 from vgpu_kube.requests.asked import Kind
 from vgpu_kubectl.features.why.pending import explain_missing_claim
 from vgpu_kubectl.features.why.reports import quote
+from vgpu_kubectl.features.why.unscheduled import explain_uncreated_claims
 from vgpu_kubectl.model.events import latest_warnings
 from vgpu_kubectl.model.requests import DeviceClassIndex, parse_requests
 
@@ -46,7 +47,8 @@ def with_unclaimed(
         warnings[event["metadata"]["namespace"], about["name"], about.get("uid")].append(event)
     entries: list[Document] = []
     for pod in sorted(pods, key=lambda pod: (pod["metadata"].get("creationTimestamp") or "", _name(pod))):
-        metadata, missing = pod["metadata"], list(_missing_claims(pod, claims, other_templates))
+        ignored = () if _name(pod) in reasons else other_templates  # any claim holds back a pod that waits for a GPU
+        metadata, missing = pod["metadata"], _missing_claims(pod, claims, ignored)
         own = warnings[metadata["namespace"], metadata["name"], metadata.get("uid")] if missing else []
         reported = [quote(warning) for warning in latest_warnings(own)]
         if merged := dict.fromkeys([*missing, *reported, *reasons.get(_name(pod), ())]):
@@ -54,18 +56,19 @@ def with_unclaimed(
     return entries
 
 
-def _missing_claims(pod: Document, claims: Container[str] | None, other_templates: Container[str]) -> Iterator[str]:
+def _missing_claims(pod: Document, claims: Container[str] | None, other_templates: Container[str]) -> list[str]:
     if pod["spec"].get("nodeName"):
-        return
+        return []
     namespace, names = pod["metadata"]["namespace"], claim_names(pod)
-    for entry in pod["spec"].get("resourceClaims") or ():
-        claim, template = names[entry["name"]], entry.get("resourceClaimTemplateName")
-        if f"{namespace}/{template}" in other_templates:
-            continue
-        if template and not claim:
-            yield f"its ResourceClaim has not been created from the template {template}"
-        elif claims is not None and f"{namespace}/{claim}" not in claims:
-            yield explain_missing_claim(pod, entry["name"])
+    entries = [
+        entry["name"]
+        for entry in pod["spec"].get("resourceClaims") or ()
+        if f"{namespace}/{entry.get('resourceClaimTemplateName')}" not in other_templates
+    ]
+    missing = [entry for entry in entries if names[entry] and claims is not None and f"{namespace}/{names[entry]}" not in claims]
+    if missing:
+        return [explain_missing_claim(pod, entry) for entry in missing]
+    return [sentence for entry, sentence in explain_uncreated_claims(pod).items() if entry in entries]
 
 
 def _name(document: Document) -> str:

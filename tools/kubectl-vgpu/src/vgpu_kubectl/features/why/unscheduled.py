@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from vgpu_kube.documents import Document
+from vgpu_kube.fields import claim_names
+from vgpu_kube.pods.short_form import is_generated_name
 from vgpu_kubectl.features.why import preemption
 from vgpu_kubectl.features.why.pending import Verdict, explain_retry
 from vgpu_kubectl.features.why.reports import quote, scheduling_warnings
@@ -30,6 +32,20 @@ def order_reasons(  # noqa: PLR0913
     reasons[2:2] = alternatives  # `why` prints only three reasons
     warnings = warnings_of(pod, events)
     return [*(reasons or explain_retry(pod, verdict)), *explain_known_messages(warnings), *map(quote, warnings)]
+
+
+def explain_uncreated_claims(pod: Document) -> dict[str, str]:
+    """Returns a sentence for each entry of `spec.resourceClaims` that has no claim yet. Until it has, no scheduler tries the pod.
+
+    A claim or template that does not exist is the better cause, because waiting does not help there.
+    """
+    names = claim_names(pod)
+    return {
+        entry["name"]: "its ResourceClaim has not been created "
+        + ("yet" if is_generated_name(template) else f"from the template {template}")
+        for entry in pod["spec"].get("resourceClaims") or ()
+        if (template := entry.get("resourceClaimTemplateName")) and not names[entry["name"]]
+    }
 
 
 def warnings_of(pod: Document, events: Iterable[Document]) -> list[str]:
