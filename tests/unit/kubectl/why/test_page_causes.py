@@ -112,6 +112,11 @@ def uncreated_and_missing_claim(tenant):
     uncreated_claim(tenant)["spec"]["resourceClaims"].append({"name": "second", "resourceClaimName": "shared"})
 
 
+def missing_claim_beyond_the_budget(tenant):
+    tenant.set_budget(memory="4Gi")
+    uncreated_and_missing_claim(tenant)
+
+
 def uncreated_claim_of_another_driver(tenant):
     full_gpu(tenant)["spec"]["resourceClaims"].append({"name": "nic", "resourceClaimTemplateName": "share"})
     tenant.add("ResourceClaimTemplate", "share", spec={"spec": {"devices": {"requests": []}}})
@@ -149,6 +154,7 @@ def set_up(tenant, arrange, *, is_administrator):
         (unreadable_template, NOT_CREATED, NOT_CREATED),
         (missing_template, NO_TEMPLATE, NO_TEMPLATE),
         (uncreated_and_missing_claim, *["its ResourceClaim shared does not exist in the namespace default"] * 2),
+        (missing_claim_beyond_the_budget, *["its ResourceClaim shared does not exist in the namespace default"] * 2),
         (uncreated_claim_of_another_driver, NOT_CREATED, NOT_CREATED),
     ],
     ids=lambda value: getattr(value, "__name__", ""),

@@ -48,16 +48,18 @@ class ObstacleFinder:
         self._reasons: dict[str, list[str]] = {}
 
     def with_obstacles(self, waiting: Iterable[Document], pods: Iterable[Document], events: Iterable[Document]) -> list[Document]:
-        """Returns the waiting pods. An obstacle replaces a pod's other reasons, because their remedies would not help."""
+        """Returns the waiting pods. Only a missing claim stays beside an obstacle, because other remedies would not help."""
         unscheduled = {full_name(pod): pod for pod in pods if not pod["spec"].get("nodeName")}
         events_by_pod: defaultdict[str, list[Document]] = defaultdict(list)
         for event in events:
             events_by_pod[f"{event['metadata']['namespace']}/{event['involvedObject']['name']}"].append(event)
         entries: list[Document] = []
         for entry in waiting:
-            pod = unscheduled.get(entry["pod"])
-            obstacles = self._explain(pod, scheduling_warnings(pod, events_by_pod[entry["pod"]])) if pod else []
-            entries.append({**entry, "reasons": obstacles or entry["reasons"]})
+            pod, reasons = unscheduled.get(entry["pod"]), entry["reasons"]
+            if pod and (obstacles := self._explain(pod, scheduling_warnings(pod, events_by_pod[entry["pod"]]))):
+                missing = {explain_missing_claim(pod, name) for name, claim in claim_names(pod).items() if claim}
+                reasons = [*(reason for reason in reasons if reason in missing), *obstacles]
+            entries.append({**entry, "reasons": reasons})
         return entries
 
     def _explain(self, pod: Document, warnings: Sequence[str]) -> list[str]:
