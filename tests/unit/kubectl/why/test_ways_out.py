@@ -80,6 +80,16 @@ def test_large_pod_learns_that_later_small_ones_take_the_budget(tenant: Tenant, 
     assert tenant.why("large")[2:] == [Mentions("have passed it: small", "submit no more")] * is_passed
 
 
+@pytest.mark.parametrize(("kind", "is_named"), [("Job", True), ("StatefulSet", False)])
+def test_large_pod_learns_how_to_hold_back_the_job_whose_pods_pass_it(tenant: Tenant, kind: str, is_named: bool) -> None:
+    tenant.set_budget(memory="20Gi")
+    tenant.unclaimed("large", 16)["metadata"]["creationTimestamp"] = PAST
+    owner = {"apiVersion": "batch/v1" if is_named else "apps/v1", "kind": kind, "name": "sweep", "uid": "1", "controller": True}
+    tenant.running("small", 8)["metadata"] |= {"creationTimestamp": FUTURE, "ownerReferences": [owner]}
+
+    assert (tenant.why("large")[2] == Mentions("job/sweep", "spec.suspend", "stops its running pods")) == is_named
+
+
 def test_doctor_names_the_missing_module_too() -> None:
     (finding,) = check_readiness({("node-a", "dra-plugin"): "failed to initialize NVML: Driver Not Loaded"})
 

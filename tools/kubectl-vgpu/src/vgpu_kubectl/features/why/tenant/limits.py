@@ -149,14 +149,22 @@ def explain_excess(
 def _explain_overtaking(found: Sequence[Excess], pod: Document, view: NamespaceView) -> Iterator[str]:
     """Names the smaller pods that were created after the pod, and have started. Neither a budget nor a quota saves up room."""
     created = pod["metadata"].get("creationTimestamp")
-    others = (other["metadata"] for other in view.pods())
-    later = {other["name"] for other in others if created and other.get("creationTimestamp", "") > created}
+    later = (other for other in view.pods() if created and other["metadata"].get("creationTimestamp", "") > created)
     smaller_pods = {name for excess in found for name, amount in excess.holders.items() if amount < excess.requested}
-    if names := sorted(later & smaller_pods):
-        yield (
-            f"smaller pods that were created after it have passed it: {listed(names)}; a pod that fits never waits for a larger "
-            "one, whatever its priority; to let it start, submit no more of them until enough have ended"
+    owners = {name: fields.controller(other) or {} for other in later if (name := other["metadata"]["name"]) in smaller_pods}
+    if not owners:
+        return
+    remedy = "to let it start, submit no more of them until enough have ended"
+    # A Job replaces each pod that ends or is deleted, without a new submission.
+    if jobs := sorted({f"job/{owner['name']}" for owner in owners.values() if owner.get("kind") == "Job"}):
+        remedy += (
+            f"; a Job creates more of them until it is complete, so wait for {listed(jobs)}, or set spec.suspend to true there "
+            "until this pod has started; suspending a Job stops its running pods"
         )
+    yield (
+        f"smaller pods that were created after it have passed it: {listed(sorted(owners))}; a pod that fits never waits for a "
+        f"larger one, whatever its priority; {remedy}"
+    )
 
 
 def _for_each_replica(excess: Excess, pod: Document, view: NamespaceView) -> int:
