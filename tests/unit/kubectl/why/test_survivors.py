@@ -54,7 +54,7 @@ def test_pod_behind_a_deleted_one_learns_whom_to_ask(terminal, pod):
 def test_pod_behind_an_orphaned_claim_learns_when_that_is_released(terminal, pod, ending):
     lingering = f"gpu-2 by claim default/old, whose pod was deleted but is still running; {ending}"
 
-    assert reasons(terminal, POD, "VgpuPrepareRefused", ending)[0] == Mentions("an earlier pod", "within ten minutes")
+    assert reasons(terminal, POD, "VgpuPrepareRefused", ending)[0] == Mentions("an earlier pod", "within ten minutes", "twenty")
     assert Mentions("ten minutes") not in reasons(terminal, POD, "VgpuPrepareRefused", lingering)
 
 

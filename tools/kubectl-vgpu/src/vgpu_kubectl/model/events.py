@@ -29,9 +29,11 @@ _LINGERING = (
     "a deleted pod still runs on its GPU; the node keeps that capacity reserved until the container has exited; an "
     "administrator finds its process with `kubectl vgpu doctor`"
 )
+# dra-plugin looks for deleted claims at least every ten minutes. It releases a whole GPU or a MIG device only at the second look.
 _STILL_HELD = (
     "its node still holds that GPU capacity for an earlier pod; it starts when that pod has terminated; if that pod no longer "
-    "exists, dra-plugin releases the capacity by itself, normally within ten minutes"
+    "exists, dra-plugin releases the capacity by itself, normally within ten minutes, or twenty if that pod had a whole GPU or "
+    "a MIG device"
 )
 _STEPS = ("PodScheduled", "PodReadyToStartContainers")
 _BEFORE_SANDBOX = ("FailedMount", "FailedPrepareDynamicResources", "VgpuPrepareRefused", "FailedCreatePodSandBox")
