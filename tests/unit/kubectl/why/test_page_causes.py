@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 import pytest
 
 from vgpu_kube.scheduling import holds
+from vgpu_kubectl.commands.source import ApiSource
 from vgpu_kubectl.features.ui.reading import PageReader
 from vgpu_testkit.kubectl.api_server import ApiServer
 from vgpu_testkit.kubectl.documents import CLASSES, our_pod, share_device, slice_of
@@ -27,7 +28,8 @@ for_both_users = pytest.mark.parametrize("is_administrator", [False, True], ids=
 
 def page_of(tenant: Tenant) -> dict[str, list[str]]:
     with opened_api(tenant.terminal) as api:
-        return {entry["pod"]: entry["reasons"] for entry in PageReader(api).read(())["waiting"]}
+        page = PageReader(api, find_budgets=ApiSource(api).budgets_of).read(())
+    return {entry["pod"]: entry["reasons"] for entry in page["waiting"]}
 
 
 def rollout(tenant, name="web", suffix="", **spec):
