@@ -13,10 +13,13 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.cluster import cgroups
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.pods import PODS, container_ids
 from vgpu_testkit.cluster.vgpu.burst import Burst
-from vgpu_testkit.cluster.vgpu.pods import Namespace, opened
+from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
+from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, claim_spec, only, opened, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed
 
 _KILLED = ("dra-plugin", "nri-plugin", "registry", "kubelet", "containerd", "kube-apiserver")
@@ -69,3 +72,32 @@ def test_pods_run_or_fail_with_a_reason_when_a_process_is_killed(
     record_property("round", {"killed": killed, "seconds": burst.settled_s, **Counter(fate.kind for fate in fates)})
     assert [fate.story for fate in fates if fate.kind == "stuck"] == []
     assert burst.wrong_limits() == []
+
+
+def test_pod_behind_a_claim_that_kubelet_has_forgotten_starts_as_why_says(namespace: Namespace) -> None:
+    def look_for_deleted_claims() -> None:
+        """dra-plugin looks at its start, and then after five to ten minutes."""
+        killed = vgpu.stack.dra.process
+        vgpu.kill("dra-plugin")
+        wait_until(lambda: vgpu.stack.dra.process is not killed, "dra-plugin has started again")
+        vgpu.settle()
+
+    vgpu, cluster = namespace.vgpu, namespace.vgpu.cluster
+    look_for_deleted_claims()  # so that the next look is not due during the test
+    used = namespace.template(claim_spec(only(request("gpu", memory="60Gi", cores="10"), "minor == 0")))
+    first = namespace.run(pod(used, Box(script=SLEEP)))
+    (container_id,) = container_ids(namespace.pod(first))
+    vgpu.kill("kubelet")
+    cgroups.kill_container(cluster.machine.settings.cgroup, container_id)
+    namespace.delete(first, grace_s=0)
+    cluster.api.wait_for(CLAIMS, lambda claims: not claims["items"])
+    (cluster.kubelet_root / "dra_manager_state").unlink()
+    cluster.restart("kubelet")
+
+    second = namespace.create(pod(used, Box(script=SLEEP)))
+
+    promise = "If that pod no longer exists, dra-plugin releases the capacity by itself, normally within ten minutes"
+    wait_until(lambda: promise in kubectl_vgpu(cluster, "why", second), "`why` explains the wait", timeout_s=120)
+    assert namespace.pod(second)["status"]["phase"] == "Pending"
+    look_for_deleted_claims()
+    cluster.api.wait_for(f"{PODS}/{second}", lambda found: found["status"]["phase"] == "Running", timeout_s=180)
