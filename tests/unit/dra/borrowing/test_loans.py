@@ -9,7 +9,7 @@ from vgpu_dra.claims.policy.extending import ShrinkPending
 from vgpu_dra.rules import Ratios
 from vgpu_dra.tree.ledger import QuarantinedClaim
 from vgpu_testkit.dra.assigned import EAGER, assigned, consumer
-from vgpu_testkit.dra.overruns import GPU, new_pod
+from vgpu_testkit.dra.overruns import GPU, OverrunNode, new_pod
 from vgpu_testkit.dra.tree import DraTree
 from vgpu_testkit.dra.values import CLAIM_UID, GIB, INVENTORY, gpu_uuid
 from vgpu_testkit.host.dmem import FakeDmem
@@ -32,6 +32,24 @@ async def test_services_take_turns_without_an_event(scene, llm, photos, media):
 
     assert limits == [[5315, 5315, 1024], [5315, 707, 1024], [5315, 5315, 1024], [707, 5315, 1024]]
     assert (scene.events.recorded, scene.stopped, scene.gauge()) == ([], [], {})
+
+
+@pytest.mark.parametrize("starter", ["llm", "photos", "media"])
+async def test_process_that_starts_during_a_sample_lowers_no_limit(scene, llm, photos, media, monkeypatch, starter):
+    tenant, read_memory = {"llm": llm, "photos": photos, "media": media}[starter], OverrunNode.read_memory
+
+    def read_then_start(node, gpu):
+        memory = read_memory(node, gpu)
+        scene.mib_by_pid[GPU][tenant.pid + 1] = 304
+        return memory
+
+    scene.hold(600)
+    await scene.poll()
+    scene.use(photos, 200)  # a new process, so the sample has two queries
+    monkeypatch.setattr(OverrunNode, "read_memory", read_then_start)
+    await scene.poll()
+
+    assert (scene.mib_by_pid[GPU][tenant.pid + 1], scene.limit(llm), scene.limit(photos)) == (304, 5266, 5266)
 
 
 async def test_limit_ends_at_the_maximum(scene, llm):

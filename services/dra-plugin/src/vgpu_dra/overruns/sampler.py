@@ -9,7 +9,7 @@ container. Source: NVIDIA's open kernel modules 595, gpuGetProcWithObject.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 
 from vgpu_daemon.kernel.cgroup import ContainerCgroup
@@ -45,7 +45,8 @@ class Sampler:
         """Returns the GPU's usage now.
 
         A PID can be reused at any time, so a process counts only if it is in the same container before and after NVML's answer.
-        The last sample serves as "before". NVML is queried twice only if that lacks a process.
+        The last sample serves as "before". NVML is queried twice only if that lacks a process. A container's process that is
+        new even then is omitted until the next sample, because it would count as memory outside the shares.
         A process that has the same memory as in `trusted` is not located again.
 
         Raises:
@@ -59,8 +60,8 @@ class Sampler:
             before, memory = after, self._read_memory(gpu.uuid)
             after = self._locate(memory.bytes_by_pid, before)
         self._last[gpu.uuid] = after
-        containers = {pid: place for pid, place in after.items() if (pid, place) in before.items()}
-        return Sample(gpu=gpu, memory=memory, containers=containers)
+        unconfirmed = {pid for pid, place in after.items() if (pid, place) not in before.items()}
+        return _without(Sample(gpu=gpu, memory=memory, containers=after), unconfirmed)
 
     def without_exited_containers(self, sample: Sample) -> Sample:
         """Returns the sample without the processes of containers that have exited, whose memory the driver is about to free."""
@@ -71,9 +72,7 @@ class Sampler:
             and self._procfs.has_exited(pid)
             and not self._procfs.has_processes(place.path, place.container_id)
         }
-        bytes_by_pid = {pid: used for pid, used in sample.memory.bytes_by_pid.items() if pid not in exited}
-        containers = {pid: place for pid, place in sample.containers.items() if pid not in exited}
-        return replace(sample, memory=replace(sample.memory, bytes_by_pid=bytes_by_pid), containers=containers)
+        return _without(sample, exited)
 
     def _locate(self, pids: Iterable[int], before: Mapping[int, ContainerCgroup]) -> dict[int, ContainerCgroup]:
         return {pid: place for pid in pids if (place := self._container_of(pid, before.get(pid))) is not None}
@@ -121,6 +120,13 @@ def read_claims(ledger: Ledger, node: Node) -> NodeClaims:
         has_quarantined=bool(ledger.quarantined),
         lends_memory=node.rules.lends_memory,
     )
+
+
+def _without(sample: Sample, pids: Collection[int]) -> Sample:
+    """Returns the sample without these processes. Their memory stays in the GPU's usage, as that of no process."""
+    bytes_by_pid = {pid: used for pid, used in sample.memory.bytes_by_pid.items() if pid not in pids}
+    containers = {pid: place for pid, place in sample.containers.items() if pid not in pids}
+    return replace(sample, memory=replace(sample.memory, bytes_by_pid=bytes_by_pid), containers=containers)
 
 
 def _unchanged(earlier: Sample, memory: GpuMemory) -> dict[int, ContainerCgroup]:
