@@ -51,6 +51,21 @@ def test_top_has_the_usage_and_the_waiting_pods_of_each_namespace_and_the_most_u
     assert (first["namespace"], first["unused_bytes"], first["waiting_pods"]) == ("research", 27 * GIB, 0)
 
 
+def test_pod_whose_claims_are_all_for_another_driver_does_not_wait_for_a_gpu(shares):
+    run(shares, "busy", "default", 40, 38)
+    objects, selector = shares.terminal.objects, {"cel": {"expression": "device.driver == 'nic.example.com'"}}
+    spec = {"devices": {"requests": [{"name": "nic", "exactly": {"deviceClassName": "nic"}}]}}
+    objects["deviceclasses"] = [*objects["deviceclasses"], {"metadata": {"name": "nic"}, "spec": {"selectors": [selector]}}]
+    objects["resourceclaims"].append({"metadata": {"namespace": "net", "name": "nic", "uid": "nic"}, "spec": spec})
+    objects["resourceclaimtemplates"] = [{"metadata": {"namespace": "net", "name": "nic"}, "spec": {"spec": spec}}]
+    named, generated = {"name": "a", "resourceClaimName": "nic"}, {"name": "b", "resourceClaimTemplateName": "nic"}
+    wait(shares, "only-nics", "net", resourceClaims=[named, generated])
+    wait(shares, "unknown", "net", resourceClaims=[named, {"name": "c", "resourceClaimName": "missing"}])
+    shares.publish()
+
+    assert namespace_rows(shares.terminal.type("top").stdout.splitlines())[2:] == ["net 0.0 0.0 GiB 0 % 0 % 1"]
+
+
 def test_top_of_a_large_cluster_takes_the_usage_of_other_nodes_from_their_claims(shares):
     gpus = [share_device(number) for number in range(4)]
     shares.terminal.objects["resourceslices"] += [slice_of(f"node-{number}", *gpus) for number in range(40)]

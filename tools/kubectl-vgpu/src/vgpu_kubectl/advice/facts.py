@@ -19,8 +19,9 @@ from vgpu_kubectl.advice.controllers import find_controller
 from vgpu_kubectl.advice.loans import NewPods, borrower_nodes, borrower_nodes_in, explain_taken_loans
 from vgpu_kubectl.advice.peaks import OversizedShare, Peak, find_oversized, measured_peak, with_init_containers
 from vgpu_kubectl.advice.replicas import TemplateKey, count_replicas, replicas_of, template_of
-from vgpu_kubectl.advice.risks import Competitors, name_competitors, waits_for_gpu
+from vgpu_kubectl.advice.risks import Competitors, name_competitors
 from vgpu_kubectl.advice.room import Allowance, GpuRoom, is_oversubscribed, read_loans, read_room, with_usage
+from vgpu_kubectl.advice.waiting import select_waiting
 from vgpu_kubectl.model.amounts import format_quantity, quantity
 from vgpu_kubectl.model.cluster import Gpu, build_cluster
 from vgpu_kubectl.model.documents import GpuLocation, PublishedGpu, gpu_number, read_claims, read_slices
@@ -42,8 +43,9 @@ class Facts:
         self._namespace = namespace
         self.list_all = cache(self._list_all)
         self._list = cache(self._read_by_namespace)
-        self._competitors = cache(lambda: Competitors(self.unscheduled()))
+        self._competitors = cache(lambda: Competitors(self.waiting()))
         self._unscheduled = cache(lambda: _read_unscheduled(api))
+        self.waiting = cache(lambda: select_waiting(api, self.unscheduled()))
         self.budget = cache(self._read_budget)
 
     @property
@@ -177,7 +179,7 @@ class Facts:
     @cached_property
     def _waiting(self) -> Mapping[TemplateKey, Sequence[Document]]:
         pods: defaultdict[TemplateKey, list[Document]] = defaultdict(list)
-        for pod in filter(waits_for_gpu, self.unscheduled()):
+        for pod in self.waiting():
             pods[template_of(pod)].append(pod)
         return pods
 

@@ -8,9 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from vgpu_kube import fields
 from vgpu_kube.documents import Document
-from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.model.installed.managers import find_manager
 from vgpu_kubectl.model.messages.explanation import Because, Clause, Explanation, Step
 from vgpu_kubectl.model.objects.workloads import owner_of
@@ -28,7 +26,7 @@ class Competitors:
     """The pending pods that wait for a GPU. It does not check whether one would fit into the released capacity."""
 
     def __init__(self, pods: Iterable[Document]) -> None:
-        waiting = sorted(filter(waits_for_gpu, pods), key=_queue_order)
+        waiting = sorted(pods, key=_queue_order)
         self._pods = [(pod["metadata"]["namespace"], pod["metadata"]["name"], owner_of(pod)) for pod in waiting]
 
     def of(self, namespace: str, workload: str) -> list[str]:
@@ -56,13 +54,6 @@ def explain_with_risks(edit: str, risks: Sequence[str], command: str, notes: Seq
     if not risks:
         return Explanation(Step(edit, (command,)) if command else edit, *notes)
     return Explanation(edit, *notes, f"risk: {risks[0]}", *risks[1:], command and Step("if you accept that", (command,)))
-
-
-def waits_for_gpu(pod: Document) -> bool:
-    """Returns whether the pod has no node yet, and requests a claim or a GPU."""
-    if pod["spec"].get("nodeName") or fields.has_terminated(pod) or "deletionTimestamp" in pod["metadata"]:
-        return False
-    return bool(pod["spec"].get("resourceClaims")) or any("gpu" in name or "nvidia.com/" in name for name in pod_requests(pod))
 
 
 def _queue_order(pod: Document) -> tuple[int, str]:

@@ -224,19 +224,54 @@ def read_cluster(
     return build_cluster([read_slices(slices)], [read_claims(claims)], [read_nodes(nodes)], map(read_plugin_devices, pods))
 
 
+def build_gpu(place: GpuLocation, offered: PublishedGpu, given: Sequence[AllocatedDevice]) -> Gpu:
+    """Returns the GPU with its holders. Without its ResourceSlice, only the allocations are known."""
+    node, number = place
+    physical = offered.whole_bytes or offered.unscaled_bytes
+    if any(
+        is_whole_gpu(allocated.device) and not allocated.has_admin_access for allocated in given
+    ):  # only shares are oversubscribed
+        offered = offered._replace(memory_bytes=offered.whole_bytes or offered.memory_bytes, cores_percent=WHOLE_PERCENT)
+    migs = dict(offered.mig_bytes)
+    memory = sum(migs.values()) if migs else offered.memory_bytes
+    percent = {device: WHOLE_PERCENT // len(migs) for device in migs} | dict(offered.mig_percent)
+    taken = {allocated.device for allocated in given if not allocated.has_admin_access}
+    dynamic = dynamic_mig.lay_out(offered.migs, taken)
+    if dynamic:
+        memory = dynamic_mig.max_memory_bytes(offered.mig_bytes)
+    holders = [
+        _holder(allocated, migs.get(allocated.device, memory), percent.get(allocated.device, unsized_percent(allocated.device)))
+        for allocated in given
+    ]
+    return Gpu(
+        node=node,
+        number=number,
+        uuid=offered.uuid,
+        model=offered.model,
+        memory_bytes=memory,
+        cores_percent=offered.cores_percent or WHOLE_PERCENT,
+        mig_devices=len(dynamic.instances if dynamic else migs),
+        holders=merge_extensions(holders),
+        taints=dynamic_mig.common_taints(offered.migs) if dynamic else offered.taints,
+        is_whole_only=offered.is_whole_only,
+        physical_memory_bytes=memory if migs else physical,
+        dynamic_mig=dynamic,
+        free_mig_bytes=0 if dynamic else max((size for device, size in migs.items() if device not in taken), default=0),
+    )
+
+
 def build_cluster(
     slices: Iterable[dict[GpuLocation, PublishedGpu]],
     claims: Iterable[dict[GpuLocation, list[AllocatedDevice]]],
     nodes: Iterable[NodeResources],
     pods: Iterable[Sequence[PluginDevices]],
     *,
-    build: Callable[[GpuLocation, PublishedGpu, Sequence[AllocatedDevice]], Gpu] | None = None,
+    build: Callable[[GpuLocation, PublishedGpu, Sequence[AllocatedDevice]], Gpu] = build_gpu,
 ) -> Cluster:
     """Builds the cluster from the parsed pages of its ResourceSlices, ResourceClaims and Nodes, and from its parsed pods.
 
     A caller that does so repeatedly passes a cached `build_gpu` as `build`.
     """
-    build = build or build_gpu
     offered: dict[GpuLocation, PublishedGpu] = {}
     for page in slices:
         for place, gpu in page.items():
@@ -299,42 +334,6 @@ def _merged(group: Sequence[GpuHolder]) -> GpuHolder:
         cores_percent=sum(holder.cores_percent for holder in group),
         extensions=tuple(extensions),
         may_borrow=any(holder.may_borrow for holder in group),
-    )
-
-
-def build_gpu(place: GpuLocation, offered: PublishedGpu, given: Sequence[AllocatedDevice]) -> Gpu:
-    """Returns the GPU with its holders. Without its ResourceSlice, only the allocations are known."""
-    node, number = place
-    physical = offered.whole_bytes or offered.unscaled_bytes
-    if any(
-        is_whole_gpu(allocated.device) and not allocated.has_admin_access for allocated in given
-    ):  # only shares are oversubscribed
-        offered = offered._replace(memory_bytes=offered.whole_bytes or offered.memory_bytes, cores_percent=WHOLE_PERCENT)
-    migs = dict(offered.mig_bytes)
-    memory = sum(migs.values()) if migs else offered.memory_bytes
-    percent = {device: WHOLE_PERCENT // len(migs) for device in migs} | dict(offered.mig_percent)
-    taken = {allocated.device for allocated in given if not allocated.has_admin_access}
-    dynamic = dynamic_mig.lay_out(offered.migs, taken)
-    if dynamic:
-        memory = dynamic_mig.max_memory_bytes(offered.mig_bytes)
-    holders = [
-        _holder(allocated, migs.get(allocated.device, memory), percent.get(allocated.device, unsized_percent(allocated.device)))
-        for allocated in given
-    ]
-    return Gpu(
-        node=node,
-        number=number,
-        uuid=offered.uuid,
-        model=offered.model,
-        memory_bytes=memory,
-        cores_percent=offered.cores_percent or WHOLE_PERCENT,
-        mig_devices=len(dynamic.instances if dynamic else migs),
-        holders=merge_extensions(holders),
-        taints=dynamic_mig.common_taints(offered.migs) if dynamic else offered.taints,
-        is_whole_only=offered.is_whole_only,
-        physical_memory_bytes=memory if migs else physical,
-        dynamic_mig=dynamic,
-        free_mig_bytes=0 if dynamic else max((size for device, size in migs.items() if device not in taken), default=0),
     )
 
 

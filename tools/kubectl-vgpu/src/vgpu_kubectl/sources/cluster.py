@@ -16,7 +16,7 @@ from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
 from vgpu_kube.fields import claim_names
 from vgpu_kubectl.advice.budgets import charged_claims, parse_budgets, read_fixed_charge, sum_charges, sum_fixed_charges
-from vgpu_kubectl.advice.risks import waits_for_gpu
+from vgpu_kubectl.advice.waiting import select_waiting
 from vgpu_kubectl.explain.scheduled.memory.overrun_events import OverrunHistory, summarize
 from vgpu_kubectl.installation import removed_plugins
 from vgpu_kubectl.model.cluster import Cluster, build_cluster
@@ -83,7 +83,7 @@ class ApiSource:
         with suppress(Forbidden):
             namespace = self._api.namespace if "resourceclaims" in self._api.hidden else ""  # those that can have a row
             pods = self._api.list_all("pods", namespace=namespace, fieldSelector="spec.nodeName=")
-            return Counter(pod["metadata"]["namespace"] for pod in pods if waits_for_gpu(pod))
+            return Counter(pod["metadata"]["namespace"] for pod in select_waiting(self._api, pods))
         return None
 
     def budgets_of(self, cluster: Cluster) -> tuple[BudgetUse, ...]:

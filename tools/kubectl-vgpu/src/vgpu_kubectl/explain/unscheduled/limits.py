@@ -48,7 +48,7 @@ def view_of(facts: Facts, namespace: str) -> NamespaceView:
         controller=None,
         pods=pods,
         claims=claims,
-        unscheduled=facts.unscheduled,
+        waiting=facts.waiting,
         sees_all_pods=facts.sees_all_pods,
         read_peaks=facts.peaks,
         find_oversized=facts.oversized_shares,

@@ -29,7 +29,7 @@ from vgpu_kubectl.model.snapshot import Snapshot, precedes, read_pod
 class NamespaceView:
     """A pod's namespace. `controller` is None for a bare pod. `pods` and `claims` are read on the first call.
 
-    `unscheduled` are the pods without a node, of all namespaces if the user `sees_all_pods`. `read_peaks` returns a
+    `waiting` are the pods that wait for a GPU, of all namespaces if the user `sees_all_pods`. `read_peaks` returns a
     container's peaks in running pods, and `find_oversized` a node's oversized shares. `protect_borrowers` is that of `Facts`.
     Without `has_remedies` it shows only causes, because it lacks the facts that make an edit safe.
     """
@@ -37,7 +37,7 @@ class NamespaceView:
     controller: Controller | None
     pods: Callable[[], Sequence[Document]]
     claims: Callable[[], Sequence[Document]]
-    unscheduled: Callable[[], Sequence[Document]]
+    waiting: Callable[[], Sequence[Document]]
     sees_all_pods: Callable[[], bool]
     find_oversized: Callable[[str], Sequence[OversizedShare]]
     read_peaks: Callable[[Sequence[Document], str], Sequence[Peak]]
@@ -48,7 +48,7 @@ class NamespaceView:
     def competitors(self, pod: Document) -> list[str]:
         """Returns the names of the pending pods that could take a GPU that the pod's workload releases."""
         template = replicas.template_of(pod)
-        others = (other for other in self.unscheduled() if replicas.template_of(other) != template)
+        others = (other for other in self.waiting() if replicas.template_of(other) != template)
         return risks.Competitors(others).of("", "")
 
     def running_replicas(self, pod: Document) -> list[Document]:
