@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
 from vgpu_dra.settings import PublishSettings
-from vgpu_dra.slices.policy import devices, pool
+from vgpu_dra.slices.policy import devices, host_memory, pool
 from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.slices.policy.slice_documents import CreateSlice
 from vgpu_gpus.health.taints import Taint, TaintEffect
@@ -48,6 +48,7 @@ def published(
     settings: PublishSettings | None = None,
     uid: str = "",
     features: Features = _FEATURES,
+    held: Mapping[Gpu, host_memory.HeldBack] | None = None,
 ) -> list[Object]:
     """The ResourceSlices of a node."""
     taints: Any = {gpu.uuid: (XID,) for gpu in tainted}
@@ -56,6 +57,7 @@ def published(
     offer = devices.plan_devices(
         replace(INVENTORY, gpus=gpus, driver_limited=limited), settings=settings, features=features, taints=taints, used=()
     )
+    offer = host_memory.with_less_memory(offer, settings.ratios, held or {})
     owner = pool.PoolOwner(node=NodeName(node), node_uid=uid)
     plan = pool.plan_pool(pool.contents(offer.gpus, offer.counter_sets), stored=(), owner=owner)
     return [dict(write.document) for write in plan.writes if isinstance(write, CreateSlice)]

@@ -9,7 +9,7 @@ from copy import deepcopy
 from datetime import date
 
 from vgpu_dra.settings import PublishSettings, Ratios
-from vgpu_dra.slices.policy.device_documents import share_memory
+from vgpu_dra.slices.policy.host_memory import HeldBack
 from vgpu_gpus.inventory import Gpu
 from vgpu_kube.pods.short_form import DEFAULT_CORES_PERCENT
 from vgpu_state.claims import DeviceKind
@@ -57,12 +57,8 @@ def objects_of(machine: UsedMachine) -> dict[str, list[Object]]:
 def slices_of(machine: UsedMachine) -> list[Object]:
     """Returns the ResourceSlices of an installation with `sharesOnly`."""
     settings = PublishSettings(kind=DeviceKind.VGPU, ratios=Ratios(memory_percent=machine.memory_percent))
-    slices = published(NODE, *machine.gpus, settings=settings)
-    if machine.held_back_mib:
-        device = slices[0]["spec"]["devices"][0]
-        device["attributes"]["heldBackMiB"] = {"int": machine.held_back_mib}
-        device["capacity"]["memory"] = share_memory(machine.gpus[0].allocatable_bytes - machine.held_back_mib * MIB)
-    return slices
+    held = {machine.gpus[0]: HeldBack(held_bytes=machine.held_back_mib * MIB, allocated_bytes=0)} if machine.held_back_mib else {}
+    return published(NODE, *machine.gpus, settings=settings, held=held)
 
 
 def usage_of(machine: UsedMachine) -> NodeUsage:

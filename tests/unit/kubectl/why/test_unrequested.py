@@ -70,3 +70,15 @@ def test_quota_that_cannot_count_a_claim_is_the_cause_also_on_the_page(tenant):
     cause = f"it waits for the ResourceQuota gpus; Kubernetes reports: FailedResourceClaimCreation: {UNCOUNTABLE}"
 
     assert (tenant.why("new"), waiting_on_page(tenant.terminal)["default/new"][0]) == ([cause], cause)
+
+
+def test_page_does_not_share_that_cause_with_an_equal_pod_that_has_another_warning(tenant):
+    tenant.warn(tenant.unclaimed("denied", 8), "FailedResourceClaimCreation", UNCOUNTABLE)
+    tenant.warn(tenant.unclaimed("early", 8), "FailedResourceClaimCreation", "the server is shutting down")
+    tenant.warn(tenant.unclaimed("late", 8), "FailedResourceClaimCreation", UNCOUNTABLE.replace("Quota gpus", "Quota team"))
+
+    causes = [reasons[0].partition(";")[0] for reasons in waiting_on_page(tenant.terminal).values()]
+
+    assert [cause for cause in causes if "ResourceQuota" in cause] == [
+        f"it waits for the ResourceQuota {name}" for name in ("gpus", "team")
+    ]
