@@ -169,10 +169,16 @@ def _enforce_like_aks(cluster: Cluster) -> int:
             metadata = configuration["metadata"]
             if (metadata.get("labels", {}) | metadata.get("annotations", {})).get("admissions.enforcer/disabled") == "true":
                 continue
-            for webhook in configuration["webhooks"]:
-                expressions = webhook["namespaceSelector"].setdefault("matchExpressions", [])
+            # A patch, because an update would conflict whenever the webhook changes a path meanwhile.
+            patch = []
+            for position, webhook in enumerate(configuration["webhooks"]):
+                expressions = webhook["namespaceSelector"].get("matchExpressions", [])
                 expressions += [exclusion for exclusion in exclusions if exclusion not in expressions]
-            cluster.api.call("PUT", f"{collection}/{metadata['name']}?fieldManager=admissionsenforcer", configuration)
+                patch.append(
+                    {"op": "add", "path": f"/webhooks/{position}/namespaceSelector/matchExpressions", "value": expressions}
+                )
+            path = f"{collection}/{metadata['name']}?fieldManager=admissionsenforcer"
+            cluster.api.call("PATCH", path, patch, content_type="application/json-patch+json")
             edited += 1
     return edited
 
