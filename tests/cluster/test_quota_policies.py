@@ -25,7 +25,7 @@ _QUOTAS = {
     "devices": {_GPU: 4, "vgpu-manager.deviceclass.resource.k8s.io/devices": 4},
     "budget": {_GPU: 0, _MEMORY: "1Gi"},
 }
-_WITH_OBJECTS = ("cpu", "gpu", "memory", "budget")
+_WITH_OBJECTS = ("cpu", "gpu", "memory", "hami", "budget")
 _CONTROLLER, _WEBHOOK = "system:kube-controller-manager", "system:serviceaccount:vgpu-manager:vgpu-webhook"
 _GENERATED = {"labels": {"velero.io/exclude-from-backup": "true"}}
 _DRA = "/apis/resource.k8s.io/v1"
@@ -170,7 +170,14 @@ def test_claim_for_a_class_of_the_administrator_is_not_allocated_our_gpu(cluster
 def test_converted_pod_keeps_the_label_and_annotation_that_a_quota_counts(cluster: Cluster, mark: str) -> None:
     edits = [{"metadata": {kind: {mark: value}}} for kind in ("labels", "annotations") for value in (None, "other")]
 
-    assert [_patch_denied_by(cluster.api, f"pods/{mark.partition('/')[2]}", edit) for edit in edits] == ["gpu memory"] * 4
+    assert [_patch_denied_by(cluster.api, f"pods/{mark.partition('/')[2]}", edit) for edit in edits] == ["gpu memory hami"] * 4
+
+
+@pytest.mark.parametrize("key", ["nvidia.com/use-gputype", "example.com/exclude-gpu-uuid", "nvidia.com/vgpu-mode"])
+def test_legacy_pod_keeps_the_choice_of_gpus_by_which_a_percentage_is_charged(cluster: Cluster, key: str) -> None:
+    edit = {"metadata": {"annotations": {key: "l4"}}}
+
+    assert [_patch_denied_by(cluster.api, path, edit) for path in ("pods/old-names", "pods/plain")] == ["hami", ""]
 
 
 def test_other_updates_and_deletions_of_older_pods_and_claims_are_admitted(cluster: Cluster) -> None:
@@ -185,10 +192,10 @@ def test_other_updates_and_deletions_of_older_pods_and_claims_are_admitted(clust
 @pytest.mark.parametrize(
     ("name", "metadata", "quotas"),
     [
-        ("vgpu-manager", _GENERATED, "gpu memory"),
-        ("generated", {"labels": None}, "gpu memory"),
-        ("generated", {"ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": "other", "uid": "1"}]}, "gpu memory"),
-        ("gpu-manager", {"annotations": {"resource.kubernetes.io/extended-resource-claim": "true"}}, "gpu memory"),
+        ("vgpu-manager", _GENERATED, "gpu memory hami"),
+        ("generated", {"labels": None}, "gpu memory hami"),
+        ("generated", {"ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": "other", "uid": "1"}]}, "gpu memory hami"),
+        ("gpu-manager", {"annotations": {"resource.kubernetes.io/extended-resource-claim": "true"}}, "gpu memory hami"),
         ("nic", _GENERATED, ""),
     ],
 )

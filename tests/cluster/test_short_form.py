@@ -222,6 +222,22 @@ def test_quota_counts_the_short_form_and_the_default_of_a_limit_range(
     )
 
 
+def test_pod_under_a_quota_gets_no_larger_claim_than_it_is_charged(namespace: Namespace, request: pytest.FixtureRequest) -> None:
+    cluster = namespace.vgpu.cluster
+    request.addfinalizer(partial(kubectl, cluster, "delete", "quota/gpus"))
+    large, small = (
+        cluster.api.create("/api/v1/namespaces/default/pods?dryRun=All", pod("forged", box(memory=size), **_GATED))
+        for size in ("1234Mi", "1Gi")
+    )
+    kubectl(cluster, "create", "quota", "gpus", f"--hard=requests.{MEMORY}=1Gi")
+    assert apply(namespace, pod("large", box(memory="1234Mi"))) == Mentions("exceeded quota")  # this creates the template
+
+    namespace.create(large | {"metadata": {key: small["metadata"][key] for key in ("name", "labels", "annotations")}})
+
+    wait_until(lambda: "does not cover the claim" in kubectl(cluster, "events", "--for=pod/forged"), "the claim is denied")
+    assert "resourceClaimStatuses" not in namespace.pod("forged")["status"]
+
+
 def test_quota_on_whole_gpus_admits_no_share_and_one_on_memory_no_resize(
     namespace: Namespace, request: pytest.FixtureRequest
 ) -> None:

@@ -121,7 +121,7 @@ spec:
         r.?firstAvailable.orValue([]).filter(one, oldObject == null || (r.name + '/' + one.name) in variables.allocated))
         .flatten().map(one, string(one.deviceClassName))
         .filter(name, oldObject != null || name.matches('^(vgpu-manager|vgpu-memory-only|gpu-manager|mig-manager(-.*)?)$'))
-    # The policy above has validated the pod. Only the webhook and the claim controller create such objects.
+    # Only the webhook and the claim controller create such objects. The webhook's entry claim-quota compares a claim with its pod.
     - name: isConverted
       expression: >-
         variables.classes.all(name, name in ['vgpu-manager', 'vgpu-memory-only', 'mig-manager']) &&
@@ -200,6 +200,14 @@ spec:
         request.resource.resource != 'pods' ? [] : ['manager.nvidia.com/short-form', 'manager.nvidia.com/old-names'].filter(key,
         ['labels', 'annotations'].exists(kind, variables.before.metadata[?kind][?key].hasValue() &&
         variables.before.metadata[?kind][?key] != variables.after.metadata[?kind][?key]))
+    # HAMi's `limits.` key charges a percentage, or all memory, by the largest GPU that these annotations allow.
+    - name: changedChoices
+      expression: >-
+        !('manager.nvidia.com/old-names' in oldObject.metadata.?labels.orValue({})) ||
+        !dyn(params).spec.hard.exists(key, key.matches('^limits[.][^/]+/')) ? [] :
+        [variables.before, variables.after].map(pod, pod.metadata.?annotations.orValue({}).map(key, string(key))).flatten().filter(key,
+        key.matches('/((in|ex)clude-gpu-|(no)?use-gpu)(type|uuid)$|/(memory-scheduler-policy|vgpu-mode)$') &&
+        variables.before.metadata.?annotations[?key] != variables.after.metadata.?annotations[?key])
     - {name: requests, expression: "variables.before.spec.?devices.?requests.orValue([])"}
     - name: classes
       expression: >-
@@ -219,6 +227,11 @@ spec:
       messageExpression: >-
         'the ResourceQuota ' + params.metadata.name + ' counts this pod by the label and the annotation ' +
         variables.changedMarks[0] + ', so keep both; to change its GPUs, create a new pod'
+    - expression: variables.changedChoices.size() == 0
+      reason: Forbidden
+      messageExpression: >-
+        'the ResourceQuota ' + params.metadata.name + ' counts this pod by the annotation ' + variables.changedChoices[0] +
+        ', so do not change it; to change its GPUs, create a new pod'
     # The garbage collector may remove an owner.
     - expression: >-
         !variables.hasConvertedSpec || variables.hasLabel[0] == variables.hasLabel[1] && (!variables.hasLabel[0] ||

@@ -241,6 +241,31 @@ webhooks:
         apiVersions: [v1]
         resources: [pods]
         operations: [CREATE]
+  # For the claims that the policy vgpu-manager-quota-claims exempts: rejects one that a ResourceQuota does not count through its pod.
+  - name: claim-quota.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Fail
+    timeoutSeconds: 15
+    clientConfig:
+      service: {name: vgpu-webhook, namespace: {{ quote .Release.Namespace }}}
+    namespaceSelector:
+      matchExpressions:
+        - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, {{ quote .Release.Namespace }}]}
+        - {key: manager.nvidia.com/webhook, operator: NotIn, values: ["off"]}
+        - {key: manager.nvidia.com/gpu-memory-budget, operator: DoesNotExist}
+        - {key: manager.nvidia.com/gpu-cores-budget, operator: DoesNotExist}
+    objectSelector:
+      matchExpressions:
+        - {key: velero.io/exclude-from-backup, operator: Exists}
+    matchConditions:
+      - name: has-converted-requests
+        expression: >-
+          [object.spec.?devices.?requests.orValue([])].exists(requests, requests.all(r, r.name.matches('^vgpu(-[0-9]+)?$')) &&
+          requests.exists(r, (has(r.exactly) ? [r.exactly] : r.?firstAvailable.orValue([])).exists(one,
+          one.deviceClassName in ['vgpu-manager', 'vgpu-memory-only', 'mig-manager'])))
+    rules:
+      - {apiGroups: [resource.k8s.io], apiVersions: [v1], resources: [resourceclaims], operations: [CREATE]}
 ---
 # Rejects a malformed GPU budget when it is set. Without this, the first claim of the namespace would be rejected instead.
 apiVersion: admissionregistration.k8s.io/v1

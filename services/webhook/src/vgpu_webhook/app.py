@@ -32,6 +32,7 @@ from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.config import Config
 from vgpu_webhook.conversion.converter import LegacyConverter, ShortFormConverter
 from vgpu_webhook.conversion.policy import short_form
+from vgpu_webhook.conversion.quota.claims import ClaimQuotaValidator
 from vgpu_webhook.conversion.quota.status import QuotaStatus
 from vgpu_webhook.conversion.quota.usage import QuotaUsage
 from vgpu_webhook.conversion.quota.validator import QuotaValidator
@@ -126,6 +127,7 @@ class App:
             "short-form": self._short_form.mutate,
             "short-form-workloads": self._short_form.review_workload,
             "short-form-quota": partial(self._short_form.validate_final, short_quota),
+            "claim-quota": ClaimQuotaValidator(self._api, self._cluster, short_form=self._short_usage, legacy=self._quota_usage),
             "spreading": spreading,
             "packing": self._steering.mutate,
             "packing-workloads": self._steering.review_workload,

@@ -11,8 +11,8 @@ from vgpu_kube.cluster.kept import has_extension
 from vgpu_kube.requests.topology import MOST_CLAIMS
 from vgpu_kube.scheduling.defects import SchedulerDefect
 from vgpu_webhook.admission import AdmissionResponse, Document, Review
+from vgpu_webhook.cluster.owners import find_pod
 from vgpu_webhook.cluster.view import ClusterView
-from vgpu_webhook.packing.owners import find_pod
 from vgpu_webhook.packing.policy.choice import TopologyPolicy, choose_topology_policy
 from vgpu_webhook.packing.policy.grouping import may_get_gpus, plan_grouping, plan_regrouping, plan_ungrouping
 

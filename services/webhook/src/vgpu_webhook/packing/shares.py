@@ -12,9 +12,9 @@ from vgpu_kube.connection import KubeApi
 from vgpu_kube.pods.resource_claims import ENTRY_ANNOTATION
 from vgpu_kube.scheduling.extended import extended_claim
 from vgpu_webhook.admission import AdmissionResponse, Document, Review
+from vgpu_webhook.cluster.owners import find_pod
 from vgpu_webhook.cluster.unshared import explain_unshared
 from vgpu_webhook.cluster.view import ClusterView
-from vgpu_webhook.packing.owners import find_pod
 from vgpu_webhook.packing.policy.choice import GpuPolicy, choose_gpu_policy
 from vgpu_webhook.packing.policy.spreading import MOST_REQUESTS, Requests, is_search_safe, plan_restoration, plan_spreading
 

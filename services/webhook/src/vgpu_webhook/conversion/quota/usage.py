@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 
-from vgpu_kube import fields
-from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.documents import JsonObject
-from vgpu_kube.pods.short_form import generated_templates
 from vgpu_kube.requests.asked import Kind
+from vgpu_kube.requests.hardware import DeviceModel
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.conversion.policy.placement import read_placement
-from vgpu_webhook.conversion.policy.settings import MOST_MEMORY_MIB, Settings
+from vgpu_webhook.conversion.policy.settings import Settings
 from vgpu_webhook.conversion.quota.policy.charges import Accounting, Charges
-from vgpu_webhook.conversion.quota.policy.records import explain_unrecorded
 from vgpu_webhook.conversion.quota.policy.retries import controller_of
 from vgpu_webhook.conversion.quota.policy.scopes import is_active
 
@@ -41,14 +38,12 @@ class QuotaUsage:
     def __init__(self, api: KubeApi, cluster: ClusterView, settings: Settings, *, unit_mib: int) -> None:
         self._api = api
         self._hardware = cluster.hardware
-        self._templates = cluster.templates
         self.namespaces = cluster.namespaces
         self.accounting = Accounting(settings=settings, unit_mib=unit_mib, gpu_bytes=self._gpu_bytes)
 
     async def quotas(self, namespace: str) -> list[Document]:
         """The quotas that limit a legacy resource name."""
-        async with aclosing(self._api.pages(f"/api/v1/namespaces/{namespace}/resourcequotas")) as pages:
-            return [quota async for page in pages for quota in page["items"] if self.accounting.hard([quota])]
+        return [quota for quota in await list_quotas(self._api, namespace) if self.accounting.hard([quota])]
 
     async def pods(self, namespace: str, quotas: Sequence[Document], now_s: float) -> list[CountedPod]:
         """Lists the active pods that may be charged.
@@ -61,24 +56,28 @@ class QuotaUsage:
         async with aclosing(self._api.pages(path, query=query)) as pages:
             return [self.counted(pod, quotas) async for page in pages for pod in page["items"] if is_active(pod, now_s)]
 
-    async def explain_unrecorded(self, namespace: str, pod: Document) -> tuple[str, ...]:
-        """Returns the errors of a new pod whose claims are larger than its charges. A budget counts the claims themselves."""
-        if {MEMORY_LABEL, CORES_LABEL} & fields.labels(self.namespaces.get("", namespace) or {}).keys():
-            return ()
-        templates = {name: await self._templates.find(namespace, name) for name in set(generated_templates(pod["spec"]).values())}
-        sizes = (device.memory_bytes for device in self._hardware.devices if device.kind is Kind.SHARE)
-        gpu_bytes, accounting = max(sizes, default=MOST_MEMORY_MIB << 20), self.accounting
-        return tuple(explain_unrecorded(pod, templates, accounting.settings, unit_mib=accounting.unit_mib, gpu_bytes=gpu_bytes))
-
     def counted(self, pod: Document, quotas: Sequence[Document]) -> CountedPod:
         metadata, charges = pod["metadata"], self.accounting.charges(pod, quotas)
         return CountedPod(uid=metadata["uid"], name=metadata["name"], charges=charges, controller=controller_of(pod))
 
+    def largest_device(self, kind: Kind, selectors: Sequence[str]) -> int:
+        """The memory of the cluster's largest device of this kind that the selectors allow. 0 if there is none."""
+        return _largest(self._hardware.devices, kind, selectors)
+
     def _gpu_bytes(self, pod: Document) -> int:
         """The largest device that the pod's annotations allow, on its node if it has one."""
         placement = read_placement(JsonObject(doc=pod["metadata"]), self.accounting.settings.domain)
-        selectors = [selector for selector in placement.selectors if len(selector) <= _MOST_SELECTOR_CHARACTERS]
-        kind = Kind.MIG if placement.is_mig else Kind.SHARE
         devices = self._hardware.devices_of(pod["spec"].get("nodeName", "")) or self._hardware.devices
-        allowed = [device for device in devices if device.kind is kind and device.may_match(selectors)]
-        return max((device.memory_bytes for device in allowed or devices), default=0)
+        allowed = _largest(devices, Kind.MIG if placement.is_mig else Kind.SHARE, placement.selectors)
+        return allowed or max((device.memory_bytes for device in devices), default=0)
+
+
+async def list_quotas(api: KubeApi, namespace: str) -> list[Document]:
+    """Lists all quotas of the namespace."""
+    async with aclosing(api.pages(f"/api/v1/namespaces/{namespace}/resourcequotas")) as pages:
+        return [quota async for page in pages for quota in page["items"]]
+
+
+def _largest(devices: Iterable[DeviceModel], kind: Kind, selectors: Sequence[str]) -> int:
+    short = [selector for selector in selectors if len(selector) <= _MOST_SELECTOR_CHARACTERS]
+    return max((device.memory_bytes for device in devices if device.kind is kind and device.may_match(short)), default=0)

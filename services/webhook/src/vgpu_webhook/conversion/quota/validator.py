@@ -62,7 +62,6 @@ class QuotaValidator:
             _, (lease, reserved) = await read_lease()
         else:
             return [AdmissionResponse()] * len(batch)
-        unrecorded = await asyncio.gather(*(self._usage.explain_unrecorded(namespace, review.object) for review in batch))
         now_s = self._clock()
         stored = {pod.uid: pod for pod in await self._usage.pods(namespace, quotas, now_s)}
         pending = {
@@ -71,26 +70,22 @@ class QuotaValidator:
             if reservation["end"] > now_s and uid not in stored and uid not in self._status.gone_pods
         }
         batch = self._batches.abandoned_as_dry_runs(namespace, batch)
-        answers, wanted = self._admit(zip(batch, unrecorded, strict=True), quotas, stored.values(), pending)
+        answers, wanted = self._admit(batch, quotas, stored.values(), pending)
         return answers if wanted == pending or await self._leases.replace(lease, wanted) else None
 
     def _admit(
-        self,
-        batch: Iterable[tuple[Review, tuple[str, ...]]],
-        quotas: Sequence[Document],
-        stored: Collection[CountedPod],
-        pending: Mapping[str, Document],
+        self, batch: Iterable[Review], quotas: Sequence[Document], stored: Collection[CountedPod], pending: Mapping[str, Document]
     ) -> tuple[list[AdmissionResponse], dict[str, Document]]:
-        """The responses, and all reservations that they depend on. Each review comes with the errors of its annotation."""
+        """The responses, and all reservations that they depend on."""
         answers, reservations = [], dict(pending)
         account = self._account(quotas, stored, reservations)
-        for review, unrecorded in batch:
+        for review in batch:
             pod = self._usage.counted(review.object, quotas)
             attempt, void = self._plan_attempt(review, stored, reservations)
             if void:
                 reservations = {uid: reservation for uid, reservation in reservations.items() if uid not in void}
                 account = self._account(quotas, stored, reservations)
-            errors = unrecorded or tuple(account.explain_excess(pod.name, pod.charges))
+            errors = tuple(account.explain_excess(pod.name, pod.charges))
             answers.append(AdmissionResponse(errors=errors))
             if pod.charges and not errors and not review.is_dry_run:
                 account.reserve(pod.name, pod.charges)
