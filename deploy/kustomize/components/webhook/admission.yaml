@@ -254,6 +254,9 @@ webhooks:
       matchExpressions:
         - {key: velero.io/exclude-from-backup, operator: Exists}
     matchConditions:
+      - name: is-generated
+        expression: >-
+          request.userInfo.username in ['system:serviceaccount:kube-system:resource-claim-controller', 'system:kube-controller-manager']
       - name: has-converted-requests
         expression: >-
           [object.spec.?devices.?requests.orValue([])].exists(requests, requests.all(r, r.name.matches('^vgpu(-[0-9]+)?$')) &&

@@ -1,0 +1,63 @@
+"""Whether a ResourceQuota counts a claim that the admission policies exempt from it. Pure.
+
+A policy cannot read the pod, so it exempts each generated claim with the conversion's label and request names.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import chain
+
+from vgpu_kube import fields
+from vgpu_kube.budgets import MEMORY_LABEL
+from vgpu_kube.pods.short_form import generated_templates
+from vgpu_webhook.admission import Document
+from vgpu_webhook.conversion.quota.policy.charges import Accounting
+from vgpu_webhook.conversion.quota.policy.records import LargestDevice, Requests, is_recorded
+
+# Source: deploy/kustomize/base/quotas.yaml
+_GPU_KEY = re.compile("^requests[.]nvidia[.]com/v?gpu|^limits[.]nvidia[.]com/gpu(mem|cores)$")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExemptionRules:
+    """The rules for the claims of both conversions."""
+
+    short_form: Accounting
+    legacy: Accounting
+    largest_device: LargestDevice
+
+    def applies(self, quota: Document) -> bool:
+        return _limits_gpus(quota) or bool(self._accountings(quota))
+
+    def explain_uncounted(self, quota: Document, pod: Document, entry: str, requests: Requests) -> str:
+        """Returns the error for the pod's claim `entry`, which has these requests. "" if the quota allows it."""
+        marks = fields.labels(pod) if entry in generated_templates(pod["spec"]) else {}
+        counting = [accounting for accounting in self._accountings(quota) if accounting.settings.mark in marks]
+        for accounting in counting:
+            if not is_recorded(pod, entry, requests, accounting, self.largest_device):
+                return _denial(
+                    quota,
+                    f"the pod's annotation {accounting.settings.mark} does not cover the claim, so create the pod from its "
+                    "original manifest, with one set of resource names",
+                )
+        class_keys = {f"{asked.device_class}.deviceclass.resource.k8s.io/devices" for asked in chain(*requests)}
+        needs_pod = self.short_form.hard([quota]) or (_limits_gpus(quota) and not class_keys <= quota["spec"]["hard"].keys())
+        return _denial(quota) if needs_pod and not counting else ""
+
+    def _accountings(self, quota: Document) -> Sequence[Accounting]:
+        return [accounting for accounting in (self.short_form, self.legacy) if accounting.hard([quota])]
+
+
+def _limits_gpus(quota: Document) -> bool:
+    return any(map(_GPU_KEY.match, fields.mapping(quota, "spec", "hard")))
+
+
+def _denial(quota: Document, *remedies: str) -> str:
+    """Starts like the policies' denial, by which `kubectl vgpu why` recognizes both."""
+    name, namespace = quota["metadata"]["name"], quota["metadata"]["namespace"]
+    budget = f"an administrator can allow it with a budget: kubectl label namespace {namespace} {MEMORY_LABEL}=SIZE"
+    cause = f"the ResourceQuota {name} limits the GPUs of this namespace, but cannot count this request"
+    return "; ".join((cause, *remedies, budget))
