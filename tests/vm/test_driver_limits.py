@@ -20,7 +20,7 @@ from vgpu_simulator.kubelet.values import KubeletRefusal
 from vgpu_simulator.node.daemons import kept_by
 from vgpu_simulator.node.manifests import GIB, Consumer, Manifest, PodManifest, Share
 from vgpu_simulator.pods import ContainerSpec, Pod
-from vgpu_testkit.containerd.vgpu_node import VgpuNode, until
+from vgpu_testkit.containerd.vgpu_node import IMAGE, VgpuNode, until
 from vgpu_testkit.dra.extensions import extend
 from vgpu_testkit.vm import gpus, guest, services
 from vgpu_testkit.vm.services import Service
@@ -200,7 +200,7 @@ async def test_eager_pod_is_limited_at_prepare_and_its_container_when_it_registe
     at_prepare = value(cgroup(manifest.uid) / "dmem.max")
     pod = await services.run_pod(node.cri, "eager", uid=manifest.uid)
 
-    container, at_start = await run_holder(node, pod, tenant(node, claim), probe(8 * GIB))
+    container, at_start = await run_holder(node, pod, tenant(node, claim, image=IMAGE), probe(8 * GIB))
     (partition,) = node.record(claim)["eager"]["partitions"]  # the share is full, so there is no room for a CUDA context
     (await node.register(container, container="", register_uuid=partition["register_uuid"])).output_of("device-client")
 

@@ -131,13 +131,15 @@ async def test_labels_come_back_after_a_relabel_and_no_container_starts_without_
     try:
         guest.restore_labels(MANAGER)
         assert labels_below(MANAGER) == {HOST}
-        without_labels = await node.cri.sh(old, FILL)
+        without_labels = await node.cri.exec(old, "/bin/sh", "-c", FILL)
     finally:
         os.kill(dra, signal.SIGCONT)
     await node.cri.start(created)
     await node.cri.run_container(pods[2], specs[2])
 
-    assert int(without_labels) > 2048  # why dra-plugin must not wait for its next poll
+    # The front has lost its label too, so CUDA fails instead of running without limits.
+    assert (without_labels.exit_code, without_labels.stdout) == (1, "")
+    assert "libcuda.so.1: failed to map segment" in without_labels.stderr
     assert [await first_line(node, pod, spec) for pod, spec in zip(pods, specs, strict=True)] == ["2048"] * 3
     await until(lambda: labels_below(MANAGER / "claims") == labels_below(MANAGER / "skeleton") == {SHARED}, "the labels are back")
     assert await node.cri.sh(old, FILL) == "2048\n"
