@@ -138,8 +138,7 @@ async def test_labels_come_back_after_a_relabel_and_no_container_starts_without_
     await node.cri.run_container(pods[2], specs[2])
 
     # The front has lost its label too, so CUDA fails instead of running without limits.
-    assert (without_labels.exit_code, without_labels.stdout) == (1, "")
-    assert "libcuda.so.1: failed to map segment" in without_labels.stderr
+    assert (without_labels.exit_code, without_labels.stdout) == (1, "libcuda.so.1: failed to map segment from shared object\n")
     assert [await first_line(node, pod, spec) for pod, spec in zip(pods, specs, strict=True)] == ["2048"] * 3
     await until(lambda: labels_below(MANAGER / "claims") == labels_below(MANAGER / "skeleton") == {SHARED}, "the labels are back")
     assert await node.cri.sh(old, FILL) == "2048\n"
