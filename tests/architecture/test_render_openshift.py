@@ -46,7 +46,9 @@ def test_only_pods_with_host_paths_need_an_scc_of_ours(objects: dict[str, Object
     admitted = {key: _admit(objects, pod) for key, pod in _pods(objects).items()}
 
     own = {key: f"{key.partition('/')[2]}-host".replace("library", "manager") for key in admitted if key.startswith("DaemonSet")}
-    others = dict.fromkeys(admitted.keys() & {"Deployment/vgpu-webhook", "Pod/vgpu-test"}, "restricted-v2")
+    others = dict.fromkeys(
+        admitted.keys() & {"Deployment/vgpu-webhook", "Pod/vgpu-test", "Job/vgpu-uninstall-check"}, "restricted-v2"
+    )
     assert {key: pod["metadata"]["annotations"]["openshift.io/scc"] for key, pod in admitted.items()} == own | others
     assert {key for key in objects if key.startswith(SCC)} == {f"{SCC}/{name}" for name in own.values()}
     assert admitted["Deployment/vgpu-webhook"]["spec"]["containers"][0]["securityContext"]["runAsUser"] == FIRST_UID

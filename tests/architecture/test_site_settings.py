@@ -166,7 +166,7 @@ def test_no_default_host_directory_remains(changed: list[Object]) -> None:
     (private,) = _values(changed, at="expression", matching="plugins_registry")
 
     # kubelet uses this directory whatever its root is.
-    assert _values(changed, matching="/kubelet") == {"/var/lib/kubelet/device-plugins"}
+    assert _values(changed, matching=r"/kubelet(?!\[\.\]sock)") == {"/var/lib/kubelet/device-plugins"}
     assert _values(changed, at=r"hostPath|env\.value", matching="(etc|bin)/vgpu-manager") == set()
     assert _values(changed, at="hostPath", matching="^/data") == {
         *("/data/k8s/plugins/manager.nvidia.com", "/data/k8s/plugins_registry", "/data/k8s/pod-resources"),
