@@ -296,7 +296,7 @@ def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cl
     name = workloads.run(pod(workloads.template(claim_spec(request("gpu", memory="4Gi", cores="20"))), Box()))
     assert set(workloads.slices(name).values()) == LIMITS
     container = workloads.pod(name)["status"]["containerStatuses"][0]["containerID"]
-    written = releases.written_by_webhook(cluster)
+    written, version = releases.written_by_webhook(cluster), releases.written_version(cluster)
 
     # This node has no dmem, so its shares must continue with the library alone.
     components = "--set=components.gpu-hotplug=true,components.driver-memory-limits=true"
@@ -312,6 +312,7 @@ def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cl
     assert _limits_of_new_process(workloads, name) == LIMITS
     assert "vgpu-hotplug" not in kubectl(cluster, "get", "deviceclasses")
     assert releases.written_by_webhook(cluster) == written
+    assert releases.count_resets(cluster, since=version) == 0
 
     stuck = workloads.run(pod(workloads.template(claim_spec(request("gpu", memory="4Gi", cores="20"))), Box()))
 

@@ -63,7 +63,7 @@ def test_a_rendering_reports_a_stricter_pod_security_level_and_can_be_applied_ag
     assert outcome == "Failed"
     assert log.startswith("namespace gpu-system enforces the Pod Security level baseline, which forbids hostPath and hostPID")
     kubectl(cluster, *log.split("run: kubectl ")[1].split())
-    written = releases.written_by_webhook(cluster)
+    written, version = releases.written_by_webhook(cluster), releases.written_version(cluster)
     cluster.containerd.tag_image(f"docker.io/library/vgpu-kubectl:{__version__}", "docker.io/library/vgpu-kubectl:other")
     cluster.containerd.tag_image(f"docker.io/library/vgpu-webhook:{__version__}", "docker.io/library/vgpu-webhook:other")
     changed = ("--set=image.tag=other,selfTest.memory=1Gi", "--set-json=tolerations=[]")
@@ -75,6 +75,7 @@ def test_a_rendering_reports_a_stricter_pod_security_level_and_can_be_applied_ag
 
     assert manifest.read_text() == rendering
     assert releases.written_by_webhook(cluster) == written
+    assert releases.count_resets(cluster, since=version) == 0
 
 
 def test_the_admissions_enforcer_of_aks_leaves_every_webhook_alone(release: Release) -> None:

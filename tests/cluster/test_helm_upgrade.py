@@ -154,9 +154,9 @@ def _paste(cluster: Cluster, command: str) -> str:
 
 
 def _written_by_webhook(cluster: Cluster) -> Object:
-    """The certificate, and each entry's CA bundle."""
+    """The certificate, and the CA bundles of the entries. The releases have different entries."""
     written = releases.written_by_webhook(cluster)
-    return {"certificate": written["certificate"]} | {name: client["caBundle"] for name, client in written["clients"].items()}
+    return {"certificate": written["certificate"], "bundles": {client["caBundle"] for client in written["clients"].values()}}
 
 
 def _run_share(workloads: Namespace) -> str:

@@ -95,14 +95,10 @@ def tag_images(machine: Machine) -> None:
 
 
 def written_by_webhook(cluster: Cluster) -> Object:
-    """The webhook's certificate and CA bundles, once it has written them. The secret paths change by themselves.
-
-    `resets` counts the versions since the certificate in which an entry lacked its bundle or path, which the webhook restores.
-    """
+    """The webhook's certificate and CA bundles, once it has written them. The secret paths change by themselves."""
     configuration = cluster.api.wait_for(VALIDATING, _is_written, timeout_s=120)
     secret = cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}/secrets/vgpu-webhook")
     return {
-        "resets": _count_resets(cluster, since=_version(secret), until=_version(configuration)),
         "clients": {entry["name"]: {"caBundle": entry["clientConfig"]["caBundle"]} for entry in configuration["webhooks"]},
         "certificate": secret["data"],
     }
@@ -117,8 +113,14 @@ def _version(stored: Object) -> int:
     return int(stored["metadata"]["resourceVersion"])
 
 
-def _count_resets(cluster: Cluster, *, since: int, until: int) -> int:
-    resets = 0
+def written_version(cluster: Cluster) -> int:
+    """The version of the webhook's configuration, once each entry has its bundle and path."""
+    return _version(cluster.api.wait_for(VALIDATING, _is_written, timeout_s=120))
+
+
+def count_resets(cluster: Cluster, *, since: int) -> int:
+    """Counts the versions after a `written_version` in which an entry lacked its bundle or path, which the webhook restores."""
+    resets, until = 0, written_version(cluster)
     with closing(cluster.api.watch(VALIDATING.rpartition("/")[0], since=str(since))) as events:
         while since < until:
             stored = next(events)["object"]
