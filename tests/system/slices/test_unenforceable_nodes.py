@@ -68,7 +68,7 @@ def old_cri_o(bench: DraBench) -> Iterator[None]:
         (selinux, "SELinux is enforcing and containers cannot use {m}/ld.so.preload"),
         (
             noexec,
-            "{m}/skeleton/builtin/libvgpu-control.so is on the noexec mount /, so pods with hostUsers: false would",
+            "{m}/skeleton/builtin/libvgpu-control.so is on the noexec mount /, so pods with hostUsers: false cannot load it",
         ),
         (old_cri_o, "the container runtime is CRI-O '1.35.6', and only CRI-O 1.36 or newer"),
     ],

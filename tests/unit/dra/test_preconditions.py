@@ -122,8 +122,8 @@ def test_each_file_needs_a_label_that_every_tenant_may_use(host: Host, name: str
         host.preconditions.check_library_loads()
 
     assert str(raised.value) == (
-        f"SELinux is enforcing and containers cannot use /etc/vgpu-manager/{name} (label {label}), so they would run without "
-        "limits; dra-plugin cannot relabel it (Operation not permitted): run on this node: chcon -R -t container_file_t -l s0 "
+        f"SELinux is enforcing and containers cannot use /etc/vgpu-manager/{name} (label {label}), which shares need; "
+        "dra-plugin cannot relabel it (Operation not permitted): run on this node: chcon -R -t container_file_t -l s0 "
         "/etc/vgpu-manager; see docs/operate/runtimes.md#selinux"
     )
     host.preconditions.check_runtime()  # a separate rule

@@ -199,8 +199,8 @@ async def test_no_share_starts_while_the_library_cannot_be_labeled(node: VgpuNod
 
     advice = "chcon -R -t container_file_t -l s0 /etc/vgpu-manager"
     assert await reason_of_taint(running[0]) == (
-        f"GPU shares are unavailable: SELinux is enforcing and containers cannot use {LIBRARY} (label {HOST}), so they would run "
-        f"without limits; dra-plugin cannot relabel it (Operation not permitted): run on this node: {advice}; see "
+        f"GPU shares are unavailable: SELinux is enforcing and containers cannot use {LIBRARY} (label {HOST}), which shares "
+        f"need; dra-plugin cannot relabel it (Operation not permitted): run on this node: {advice}; see "
         "docs/operate/runtimes.md#selinux"
     )
     with pytest.raises(KubeletRefusal, match="SELinux is enforcing"):

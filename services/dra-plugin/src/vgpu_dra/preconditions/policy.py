@@ -50,7 +50,7 @@ def check_executable(host_mounts: Sequence[MountEntry], files: Sequence[PurePosi
     for file in files:
         if (mount := visible.get(str(file))) is not None and mount.is_noexec:
             raise PreconditionFailed(
-                f"{file} is on the noexec mount {mount.mount_point}, so pods with hostUsers: false would run without limits; "
+                f"{file} is on the noexec mount {mount.mount_point}, so pods with hostUsers: false cannot load it; "
                 f"remount it with exec, or set managerDir to a directory on another file system; {HELP}"
             )
 
@@ -72,7 +72,7 @@ def tenant_context(own: SelinuxContext) -> SelinuxContext:
 def selinux_fault(path: PurePosixPath, label: SelinuxContext | None, *, remedy: str) -> str:
     """The message for a file that tenants may not use. `path` is the host's."""
     return (
-        f"SELinux is enforcing and containers cannot use {path} (label {label or 'unknown'}), so they would run without limits; "
+        f"SELinux is enforcing and containers cannot use {path} (label {label or 'unknown'}), which shares need; "
         f"{remedy}; {_SELINUX_HELP}"
     )
 
