@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.api import Api, Object
 from vgpu_simulator.cluster.vgpu.rollout import LABEL, import_images, kubectl
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit import manual, policies
@@ -69,7 +69,9 @@ def test_upgrade_names_what_it_affects_and_stops_no_pod(node: OneNode) -> None:
 
     assert affected == [
         Mentions("on: default/forgotten, default/llm, default/media. Add `manager.nvidia.com/memory: SIZE`"),
+        Mentions("ResourceQuota copied/gpus"),
         Mentions("ResourceQuota legacy/gpus"),
+        Mentions("ResourceQuota replicas/gpus"),
         Mentions("ResourceQuota team/gpus", "kubectl label namespace team manager.nvidia.com/gpu-memory-budget=SIZE"),
         Mentions("403: PodMonitor default/own. Add the relabeling"),
     ]
@@ -77,7 +79,7 @@ def test_upgrade_names_what_it_affects_and_stops_no_pod(node: OneNode) -> None:
 
     kubectl(cluster, "delete", "pod", "media")
     cluster.api.create(PODS, _pod("media", _container(**SHARE)))
-    for text in affected[1:3]:
+    for text in affected[1:5]:
         node.shell(text.partition("budget: ")[2].replace("SIZE", "2Gi"))
     installed.apply(node, [_pod_monitor(relabelings=[KEY])])
     node.wait_ready("media")
@@ -99,19 +101,31 @@ def test_upgrade_names_what_it_affects_and_stops_no_pod(node: OneNode) -> None:
 def _start_workloads(node: OneNode) -> None:
     """The namespace `counted` is a control: its quota counts its only pod, which had HAMi's names."""
     cluster = node.cluster
-    for namespace in ("team", "counted", "legacy"):
+    for namespace in ("team", "counted", "legacy", "replicas", "copied"):
+        resource = "gpu.shared" if namespace == "replicas" else "gpu"
         kubectl(cluster, "create", "namespace", namespace)
-        kubectl(cluster, "create", "quota", "gpus", f"--namespace={namespace}", "--hard=requests.nvidia.com/gpu=0")
+        kubectl(cluster, "create", "quota", "gpus", f"--namespace={namespace}", f"--hard=requests.nvidia.com/{resource}=0")
         cluster.api.wait_for(f"/api/v1/namespaces/{namespace}/resourcequotas/gpus", lambda quota: "used" in quota["status"])
         cluster.api.wait_for(f"/api/v1/namespaces/{namespace}/serviceaccounts/default", lambda _: True)
-    for namespace, stack in (("counted", "hami"), ("legacy", "vgpu-manager")):
-        converted = _pod("converted", _container(devices="void"), nodeSelector={"node": "none"})
-        converted["metadata"]["labels"] = {"manager.nvidia.com/old-names": stack}
-        cluster.api.create(f"/api/v1/namespaces/{namespace}/pods", converted)
+    for namespace, stack in (("counted", "hami"), ("legacy", "vgpu-manager"), ("replicas", "hami"), ("copied", "")):
+        _create_pod_with_generated_claim(cluster.api, namespace, {"manager.nvidia.com/old-names": stack} if stack else {})
     cluster.api.create(TEAM_PODS, _pod("notebook", _container(**SHARE)))
     installed.apply(node, [_pod("media", _container()), _pod("forgotten", _container()), _exporter(), _llm(), _pod_monitor()])
     node.wait_ready("media", "forgotten", "exporter", "llm")
     kubectl(cluster, "wait", "pod/notebook", "--namespace=team", "--for=condition=Ready", "--timeout=3m")
+
+
+def _create_pod_with_generated_claim(api: Api, namespace: str, labels: Object) -> None:
+    """The claim looks like that of a converted pod. Without the label, the pod has a user's copy of such a template."""
+    pod = _pod("waiting", _container(devices="void"), nodeSelector={"node": "none"})
+    pod["metadata"]["labels"] = labels
+    uid = api.create(f"/api/v1/namespaces/{namespace}/pods", pod)["metadata"]["uid"]
+    owner = {"apiVersion": "v1", "kind": "Pod", "name": "waiting", "uid": uid, "controller": True}
+    claim = {
+        "metadata": {"name": "waiting", "labels": {"velero.io/exclude-from-backup": "true"}, "ownerReferences": [owner]},
+        "spec": {"devices": {"requests": [{"name": "vgpu", "exactly": {"deviceClassName": "vgpu-manager"}}]}},
+    }
+    api.create(f"/apis/resource.k8s.io/v1/namespaces/{namespace}/resourceclaims", claim)
 
 
 def _check_new_pods(node: OneNode) -> None:

@@ -229,6 +229,15 @@ def test_label_of_legacy_names_admits_no_pod_without_their_component(cluster: Cl
     wait_until(lambda: not _denial(cluster.api, "gpu", "pods", _pod("old-names")), "the pod is admitted again")
 
 
+def test_quota_on_time_sliced_gpus_does_not_count_hamis_names(cluster: Cluster) -> None:
+    kubectl(cluster, "create", "quota", "replicas", "--namespace=quota-cpu", "--hard=requests.nvidia.com/gpu.shared=4")
+    try:
+        wait_until(lambda: "replicas limits" in _denial(cluster.api, "cpu", "pods", _pod("old-names")), "the pod is denied")
+    finally:
+        kubectl(cluster, "delete", "quota", "replicas", "--namespace=quota-cpu")
+    wait_until(lambda: not _denial(cluster.api, "cpu", "pods", _pod("short-form")), "the quota no longer applies")
+
+
 def test_command_in_the_denial_lifts_it(cluster: Cluster) -> None:
     message = _denial(cluster.api, "hami", "pods", _pod("short-form")).partition("denied request: ")[2].partition('"')[0]
     assert message == (

@@ -87,14 +87,14 @@ NVIDIA_VISIBLE_DEVICES. The API does not show what an image sets.
     {{- $limits := dict "hard" ($quota.spec.hard | default dict) }}
     {{- range keys $limits.hard }}
       {{- if regexMatch "^requests[.]nvidia[.]com/v?gpu|^limits[.]nvidia[.]com/gpu(mem|cores)$" . }}{{ $_ := set $limits "gpus" true }}{{ end }}
-      {{- if regexMatch "^requests[.]nvidia[.]com/(gpu|vgpu([^-]|$))|^limits[.]nvidia[.]com/gpu(mem|cores)$" . }}{{ $_ := set $limits "hami" true }}{{ end }}
+      {{- if regexMatch "^requests[.]nvidia[.]com/(gpu([^.]|$)|vgpu([^-]|$))|^limits[.]nvidia[.]com/gpu(mem|cores)$" . }}{{ $_ := set $limits "hami" true }}{{ end }}
       {{- if regexMatch "^requests[.][^/]+/vgpu-(number|cores|memory)$" . }}{{ $_ := set $limits "vgpu-manager" true }}{{ end }}
       {{- if regexMatch "^(requests[.]|limits[.])?manager[.]nvidia[.]com/(memory|cores|count)$" . }}{{ $_ := set $limits "shortForm" true }}{{ end }}
     {{- end }}
     {{- if and (or $limits.gpus $limits.shortForm) (ne $name "kube-system") }}
       {{- $labels := (lookup "v1" "Namespace" "" $name).metadata.labels }}
       {{- $hasBudget := pick $labels "manager.nvidia.com/gpu-memory-budget" "manager.nvidia.com/gpu-cores-budget" }}
-      {{- if and (not $hasBudget) (or (include "vgpu.affected.hasUncountedPod" (list $pods $limits)) (include "vgpu.affected.hasUncountedClaim" (list $name $limits))) }}
+      {{- if and (not $hasBudget) (or (include "vgpu.affected.hasUncountedPod" (list $pods $limits)) (include "vgpu.affected.hasUncountedClaim" (list $name $pods $limits))) }}
         {{- $texts = append $texts (printf "the ResourceQuota %s/%s cannot count the GPUs that its namespace uses, so the next such pod or claim will be denied. Allow them with a budget: kubectl label namespace %s manager.nvidia.com/gpu-memory-budget=SIZE" $name $quota.metadata.name $name) }}
       {{- end }}
     {{- end }}
@@ -116,9 +116,18 @@ NVIDIA_VISIBLE_DEVICES. The API does not show what an image sets.
   {{- end }}
 {{- end }}
 
-{{/* (namespace, what a quota limits): not empty if the policy vgpu-manager-quota-claims would deny one of its claims. */}}
+{{/*
+(namespace, its pods, what a quota limits): not empty if the policy vgpu-manager-quota-claims or the webhook's entry claim-quota would
+deny one of its claims.
+*/}}
 {{- define "vgpu.affected.hasUncountedClaim" }}
   {{- $limits := last . }}
+  {{- $unconverted := dict }}
+  {{- range index . 1 }}
+    {{- if not (pick (.metadata.labels | default dict) "manager.nvidia.com/short-form" "manager.nvidia.com/old-names") }}
+      {{- $_ := set $unconverted .metadata.uid true }}
+    {{- end }}
+  {{- end }}
   {{- $servesGpus := (lookup "resource.k8s.io/v1" "DeviceClass" "" "gpu-manager" | dig "spec" "extendedResourceName" "") }}
   {{- range $claim := (lookup "resource.k8s.io/v1" "ResourceClaim" (first .) "").items }}
     {{- $allocated := list }}
@@ -126,6 +135,7 @@ NVIDIA_VISIBLE_DEVICES. The API does not show what an image sets.
       {{- if and (eq .driver "manager.nvidia.com") (ne .device "hotplug") }}{{ $allocated = append $allocated (splitList "/" .request | first) }}{{ end }}
     {{- end }}
     {{- $isGenerated := dig "metadata" "labels" "velero.io/exclude-from-backup" "" $claim }}
+    {{- range $claim.metadata.ownerReferences }}{{ if hasKey $unconverted .uid }}{{ $isGenerated = false }}{{ end }}{{ end }}
     {{- $isExtended := and $servesGpus (dig "metadata" "annotations" "resource.kubernetes.io/extended-resource-claim" "" $claim) }}
     {{- range $request := dig "spec" "devices" "requests" list $claim }}
       {{- range $request.firstAvailable | default (list $request.exactly) }}

@@ -42,12 +42,12 @@ spec:
     - {name: convertsOldNames, expression: '{{ include "vgpu.has" (list . "old-names") | eq "true" }}'}
     # The webhook charges a pod to these quotas by its label.
     - {name: labels, expression: "object.metadata.?labels.orValue({})"}
-    # A quota on HAMi's names does not count vgpu-manager's, and the reverse.
+    # A quota on HAMi's names does not count vgpu-manager's, and the reverse. One on gpu.shared counts neither.
     - name: countsOldNames
       expression: >-
         'manager.nvidia.com/old-names' in variables.labels && variables.hard.exists(key,
         variables.labels['manager.nvidia.com/old-names'] == 'vgpu-manager' ? key.matches('^requests[.][^/]+/vgpu-(number|cores|memory)$') :
-        key.matches('^requests[.]nvidia[.]com/(gpu|vgpu([^-]|$))|^limits[.]nvidia[.]com/gpu(mem|cores)$'))
+        key.matches('^requests[.]nvidia[.]com/(gpu([^.]|$)|vgpu([^-]|$))|^limits[.]nvidia[.]com/gpu(mem|cores)$'))
   validations:
     - expression: >-
         variables.limitsShortForm && 'manager.nvidia.com/short-form' in variables.labels ||
