@@ -5,8 +5,6 @@ Calls are timed in CPU time over a stub driver whose calls take no time, and the
 time on simulated GPUs, with the libraries side by side. So other load on the machine affects all columns alike.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os
@@ -223,12 +221,12 @@ def _measure(folder: Path, options: argparse.Namespace) -> dict[_Row, dict[str, 
 
 def _build_program(folder: Path) -> None:
     folder.mkdir()
-    subprocess.run(["gcc", "-std=gnu11", "-O2", "-Wall", _SOURCES / "program.c", "-o", folder / "program", "-ldl"], check=True)
+    subprocess.run(["gcc", "-std=gnu23", "-O2", "-Wall", _SOURCES / "program.c", "-o", folder / "program", "-ldl"], check=True)
 
 
 def _build_stub(folder: Path) -> Path:
     _build_program(folder)
-    options = ["-std=gnu11", "-O2", "-Wall", "-shared", "-fPIC", "-Wl,-Bsymbolic"]
+    options = ["-std=gnu23", "-O2", "-Wall", "-shared", "-fPIC", "-Wl,-Bsymbolic"]
     subprocess.run(["gcc", *options, _SOURCES / "stub_driver.c", "-o", folder / "libcuda.so.1"], check=True)
     (folder / "libnvidia-ml.so.1").symlink_to("libcuda.so.1")
     return folder

@@ -13,7 +13,7 @@ CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/vgpu-library
 SOURCES := $(sort $(wildcard src/*/*.c))
 HEADERS := $(wildcard src/*/*.h)
 # For the linter. build.sh has the compiler's options.
-LANGUAGE := -std=gnu11 -D_GNU_SOURCE -Isrc
+LANGUAGE := -std=gnu23 -D_GNU_SOURCE -Isrc
 
 # The folder of the tools in a lock file. Its name changes with the lock.
 tools_of = $(CACHE)/$(firstword $(shell sha256sum $(1)))

@@ -36,7 +36,7 @@ if [ "$build" = amd64 ] || [ "$build" = arm64 ]; then
   libc=$(compile -v -O2 -shared -o "$new/empty.so" src/front.c 2>&1 | sed -n 's|.*libpthread\.so\.0 \(.*/libc\.so\.6\) .*|\1|p')
 fi
 # musl, which loads the same file, lacks glibc's fortified functions.
-compile -std=gnu11 -D_GNU_SOURCE -Isrc -Wall -Wextra -Wshadow -Wmissing-prototypes -Wvla -Werror \
+compile -std=gnu23 -D_GNU_SOURCE -Isrc -Wall -Wextra -Wshadow -Wmissing-prototypes -Wvla -Werror \
   -O2 -U_FORTIFY_SOURCE -fPIC -fvisibility=hidden -o "$new/libvgpu-control.so" src/*/*.c ${libc:+"$libc"} \
   -shared -Wl,-soname,libvgpu-control.so -Wl,-z,nodelete -Wl,-z,now
 link_front cuda.so libcuda.so.1

@@ -1,7 +1,5 @@
 """Writes src/share/layout.h from vgpu_state: the paths in a container, and the layouts of the limits file and the ledger."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -68,7 +66,7 @@ def encode_header() -> str:
         "};",
         "",
         "/* Python packs the fields, so the compiler must add no padding. */",
-        f'_Static_assert(sizeof(struct limits_file) == {region_bytes}, "the layout differs from vgpu_state\'s");',
+        f'static_assert(sizeof(struct limits_file) == {region_bytes}, "the layout differs from vgpu_state\'s");',
     ]
     return "\n".join(lines) + "\n"
 

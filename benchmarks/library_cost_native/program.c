@@ -18,16 +18,16 @@ enum { STEP_US = 500000 };
 
 #define CALL(function, ...) (function(__VA_ARGS__) ? (fputs(#function " failed\n", stderr), exit(1)) : (void)0)
 
-static int (*find)();
-static int (*launch_kernel)(), (*synchronize)(), (*get_info)();
-static int (*allocate)(), (*release)(), (*allocate_async)(), (*release_async)();
+static int (*find)(...);
+static int (*launch_kernel)(...), (*synchronize)(...), (*get_info)(...);
+static int (*allocate)(...), (*release)(...), (*allocate_async)(...), (*release_async)(...);
 static void *driver, *kernel;
 static uint64_t result;
 
 /* Finds a function as the CUDA runtime does. */
 static int (*lookup(const char *name))()
 {
-    int (*function)() = NULL;
+    int (*function)(...) = NULL;
     CALL(find, name, &function, 12000, (uint64_t)0, NULL);
     return function;
 }

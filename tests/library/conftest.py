@@ -1,7 +1,5 @@
 """Containers with the enforcement library. VGPU_LIBRARY_BUILD=address or thread selects a build with sanitizers."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import subprocess
@@ -60,5 +58,5 @@ def patient(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A file to preload, with which the library waits for registry's answer however slow the machine is."""
     file = tmp_path_factory.mktemp("patient") / "libpatient.so"
     text = "int ppoll(); int poll(void *files, long count, int timeout) { return ppoll(files, count, 0L, 0L); }"
-    subprocess.run(["gcc", "-std=gnu11", "-shared", "-fPIC", "-o", file, "-xc", "-"], input=text, text=True, check=True)
+    subprocess.run(["gcc", "-std=gnu23", "-shared", "-fPIC", "-o", file, "-xc", "-"], input=text, text=True, check=True)
     return file

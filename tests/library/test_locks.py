@@ -1,7 +1,5 @@
 """A thread leaves no lock or reservation behind when it is cancelled, and holds no lock while it calls the loader."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_state.container_abi import CompatibilityMode
@@ -15,7 +13,7 @@ OK, OUT_OF_MEMORY, NOT_PERMITTED = 0, 2, 800
 CANCELLER = """
 #include <pthread.h>
 #include <string.h>
-struct call { int (*set_context)(long); long context; int (*function)(); long values[11]; long result; };
+struct call { int (*set_context)(long); long context; int (*function)(...); long values[11]; long result; };
 void observe_driver_call(const char *name) {
     if (strstr("cuEventRecord cuEventElapsedTime cuEventDestroy_v2 cuMemPoolTrimTo cuPointerGetAttribute", name))
         pthread_testcancel();

@@ -5,7 +5,6 @@
 #include "system/loader.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdlib.h>
 
 #define CUDA_NAME "libcuda.so.1"
@@ -35,7 +34,7 @@ static const struct nvml_functions no_nvml = {NVML_HOOKS(MISSING_IN_NVML) NVML_C
 static void *find(void *library, const char *name, void *missing)
 {
     void *function = loader_find(library, name);
-    return function != NULL ? function : missing;
+    return function != nullptr ? function : missing;
 }
 
 #define FIND_IN_CUDA(name, ...) table->name = find(library, #name, missing_in_cuda);
@@ -44,10 +43,10 @@ static void *find(void *library, const char *name, void *missing)
 /* Returns the driver itself if the handle is that of the mounted front, which keeps the driver loaded. */
 static void *behind_front(void *library)
 {
-    if (library == NULL || !loader_is_own_address(loader_find(library, "cuInit")))
+    if (library == nullptr || !loader_is_own_address(loader_find(library, "cuInit")))
         return library;
     void *driver = loader_open(REAL_DRIVER_NAME, RTLD_LAZY | RTLD_NOLOAD);
-    if (driver != NULL)
+    if (driver != nullptr)
         LIBDL(dlclose)(driver);
     return driver;
 }
@@ -57,13 +56,13 @@ static void *behind_front(void *library)
 static const struct cuda_functions *cuda_table_of(void *opened)
 {
     void *library = behind_front(opened);
-    if (library == NULL)
+    if (library == nullptr)
         return &no_cuda;
     const struct cuda_functions *latest = latest_cuda;
-    if (latest != NULL && latest->cuInit == find(library, "cuInit", missing_in_cuda))
+    if (latest != nullptr && latest->cuInit == find(library, "cuInit", missing_in_cuda))
         return latest;
     struct cuda_functions *table = malloc(sizeof *table);
-    if (table == NULL)
+    if (table == nullptr)
         return &no_cuda;
     CUDA_HOOKS(FIND_IN_CUDA)
     CUDA_CALLS(FIND_IN_CUDA)
@@ -77,8 +76,8 @@ static const struct cuda_functions *find_current_cuda(void)
     void *library = loader_open(CUDA_NAME, RTLD_LAZY);
     const struct cuda_functions *table = cuda_table_of(library);
     /* A program can find a hook without having loaded the driver. Only then does our reference stay. */
-    if (programs != NULL) {
-        if (library != NULL)
+    if (programs != nullptr) {
+        if (library != nullptr)
             LIBDL(dlclose)(library);
         LIBDL(dlclose)(programs);
     }
@@ -88,12 +87,12 @@ static const struct cuda_functions *find_current_cuda(void)
 const struct cuda_functions *cuda(void)
 {
     const struct cuda_functions *table = final_cuda;
-    return table != NULL ? table : find_current_cuda();
+    return table != nullptr ? table : find_current_cuda();
 }
 
 void driver_keep_loaded(void)
 {
-    if (final_cuda != NULL)
+    if (final_cuda != nullptr)
         return;
     const struct cuda_functions *table = cuda_table_of(loader_open(CUDA_NAME, RTLD_LAZY));
     if (table != &no_cuda)
@@ -103,12 +102,12 @@ void driver_keep_loaded(void)
 static const struct nvml_functions *load_nvml(void)
 {
     void *library = loader_open(NVML_NAME, RTLD_LAZY);
-    if (library == NULL) {
+    if (library == nullptr) {
         LIBDL(dlerror)();
         return &no_nvml;
     }
     struct nvml_functions *table = malloc(sizeof *table);
-    if (table == NULL)
+    if (table == nullptr)
         return &no_nvml;
     NVML_HOOKS(FIND_IN_NVML)
     NVML_CALLS(FIND_IN_NVML)
@@ -119,12 +118,12 @@ static const struct nvml_functions *load_nvml(void)
 const struct nvml_functions *nvml(void)
 {
     const struct nvml_functions *table = final_nvml;
-    return table != NULL ? table : load_nvml();
+    return table != nullptr ? table : load_nvml();
 }
 
 bool driver_has_nvml(void)
 {
-    return final_nvml != NULL;
+    return final_nvml != nullptr;
 }
 
 /* NVML counts its users. Unless the library is one, the program's nvmlShutdown can end NVML during our call in another thread.
@@ -132,7 +131,7 @@ bool driver_has_nvml(void)
 static void keep_nvml_initialized(void)
 {
     static atomic_bool is_kept;
-    if (final_cuda != NULL && !atomic_exchange(&is_kept, true))
+    if (final_cuda != nullptr && !atomic_exchange(&is_kept, true))
         nvml()->nvmlInitWithFlags(0);
 }
 

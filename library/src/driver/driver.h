@@ -7,8 +7,6 @@
 
 #include "driver/functions.h"
 
-#include <stdbool.h>
-
 #define CUDA_POINTER(name, ...) CUresult (*name)(__VA_ARGS__);
 #define NVML_POINTER(name, ...) nvmlReturn_t (*name)(__VA_ARGS__);
 

@@ -30,11 +30,11 @@ CUresult stream_context(CUstream stream, CUcontext *context)
 /* cuStreamGetDevice would be shorter, but needs CUDA 12.8. */
 CUresult stream_device(CUstream stream, CUdevice *device)
 {
-    if (stream == NULL || stream == CU_STREAM_LEGACY || stream == CU_STREAM_PER_THREAD)
+    if (stream == nullptr || stream == CU_STREAM_LEGACY || stream == CU_STREAM_PER_THREAD)
         return cuda()->cuCtxGetDevice(device);
-    CUcontext context = NULL;
+    CUcontext context = nullptr;
     RETURN_ON_ERROR(stream_context(stream, &context));
-    CUcontext current = NULL;
+    CUcontext current = nullptr;
     RETURN_ON_ERROR(cuda()->cuCtxGetCurrent(&current));
     if (context == current)
         return cuda()->cuCtxGetDevice(device);

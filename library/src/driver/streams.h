@@ -3,12 +3,10 @@
 
 #include "driver/cuda_types.h"
 
-#include <stdbool.h>
-
 /* Returns the stream that a _ptsz function means, in the form that every function understands. */
 static inline CUstream stream_per_thread(CUstream stream)
 {
-    return stream == NULL ? CU_STREAM_PER_THREAD : stream;
+    return stream == nullptr ? CU_STREAM_PER_THREAD : stream;
 }
 
 /* An error counts as a capture. The caller then leaves the stream alone, and the program's own call reports the error. */

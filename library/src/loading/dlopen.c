@@ -23,48 +23,48 @@
 static bool has_file_name(const char *path, const char *prefix)
 {
     const char *slash = strrchr(path, '/');
-    const char *name = slash == NULL ? path : slash + 1;
+    const char *name = slash == nullptr ? path : slash + 1;
     return strncmp(name, prefix, strlen(prefix)) == 0;
 }
 
-/* Returns NULL for a file that is not the driver. */
+/* Returns nullptr for a file that is not the driver. */
 static const char *front_of(const char *path)
 {
-    if (path == NULL)
-        return NULL;
+    if (path == nullptr)
+        return nullptr;
     if (has_file_name(path, "libcuda.so"))
         return CUDA_FRONT;
     if (has_file_name(path, "libnvidia-ml.so"))
         return NVML_FRONT;
-    return NULL;
+    return nullptr;
 }
 
 static bool is_in_cuda_driver(const void *address)
 {
     Dl_info file;
-    if (LIBDL(dladdr)(address, &file) == 0 || file.dli_fname == NULL)
+    if (LIBDL(dladdr)(address, &file) == 0 || file.dli_fname == nullptr)
         return false;
     return has_file_name(file.dli_fname, "libcuda.so") || has_file_name(file.dli_fname, REAL_DRIVER_NAME);
 }
 
 /* It is not inlined, so that a test can see that dlopen itself calls nothing through a pointer. */
-__attribute__((noinline)) static void *open_with_front(const void *caller, const char *name, int flags)
+[[gnu::noinline]] static void *open_with_front(const void *caller, const char *name, int flags)
 {
     void *driver = loader_open_for(caller, name, flags);
     /* The driver gets what it would without this hook. It opens itself by name, in order to stay loaded. */
-    if (driver == NULL || is_in_cuda_driver(caller))
+    if (driver == nullptr || is_in_cuda_driver(caller))
         return driver;
     void *front = loader_open(front_of(name), flags & ~RTLD_NOLOAD);
     /* Only the front's reference stays, so the program's dlclose unloads the driver. After a failure, dlclose would erase the
      * error that the program is about to read. */
-    if (front != NULL)
+    if (front != nullptr)
         LIBDL(dlclose)(driver);
     return front;
 }
 
 EXPORTED void *dlopen(const char *name, int flags)
 {
-    if (front_of(name) != NULL)
+    if (front_of(name) != nullptr)
         return open_with_front(__builtin_return_address(0), name, flags);
     /* The loader takes RUNPATH and $ORIGIN from the return address, which must therefore stay the caller's. */
     TAIL_CALL return loader_next_dlopen()(name, flags);

@@ -20,7 +20,7 @@ CUresult cuGetProcAddress(const char *name, void **function, int version, cuuint
 {
     const struct cuda_functions *driver = cuda();
     RETURN_ON_ERROR(driver->cuGetProcAddress(name, function, version, flags));
-    if (function != NULL)
+    if (function != nullptr)
         *function = hook_or_same(driver, *function);
     return CUDA_SUCCESS;
 }
@@ -30,7 +30,7 @@ CUresult cuGetProcAddress_v2(const char *name, void **function, int version, cuu
 {
     const struct cuda_functions *driver = cuda();
     RETURN_ON_ERROR(driver->cuGetProcAddress_v2(name, function, version, flags, status));
-    if (function != NULL)
+    if (function != nullptr)
         *function = hook_or_same(driver, *function);
     return CUDA_SUCCESS;
 }

@@ -52,7 +52,7 @@ static uint64_t most_bytes_of(const CUDA_ARRAY3D_DESCRIPTOR *shape)
 /* A sparse or deferred array gets its memory later, from cuMemCreate. The driver rejects a missing shape. */
 static bool takes_memory(const CUDA_ARRAY3D_DESCRIPTOR *shape)
 {
-    return shape != NULL && (shape->Flags & (CUDA_ARRAY3D_SPARSE | CUDA_ARRAY3D_DEFERRED_MAPPING)) == 0;
+    return shape != nullptr && (shape->Flags & (CUDA_ARRAY3D_SPARSE | CUDA_ARRAY3D_DEFERRED_MAPPING)) == 0;
 }
 
 static CUresult begin(const CUDA_ARRAY3D_DESCRIPTOR *shape, struct creation *creation)
@@ -63,27 +63,27 @@ static CUresult begin(const CUDA_ARRAY3D_DESCRIPTOR *shape, struct creation *cre
     return admission_reserve(&creation->share, creation->least_bytes, ALLOW_IMMOVABLE);
 }
 
-/* `array` is NULL if the driver has failed. Returns false if the caller must destroy it. */
+/* `array` is nullptr if the driver has failed. Returns false if the caller must destroy it. */
 static bool finish(const struct creation *creation, const void *array)
 {
-    if (array != NULL)
+    if (array != nullptr)
         books_add(books_entry(&creation->share, BOOK_ARRAYS, (uintptr_t)array, creation->least_bytes));
     admission_end(&creation->share, creation->least_bytes);
-    return array == NULL || admission_confirm(&creation->share, creation->most_bytes, ALLOW_IMMOVABLE);
+    return array == nullptr || admission_confirm(&creation->share, creation->most_bytes, ALLOW_IMMOVABLE);
 }
 
 static CUresult finish_array(const struct creation *creation, CUresult result, CUarray *array)
 {
-    if (finish(creation, result == CUDA_SUCCESS ? *array : NULL))
+    if (finish(creation, result == CUDA_SUCCESS ? *array : nullptr))
         return result;
     cuArrayDestroy(*array);
-    *array = NULL;
+    *array = nullptr;
     return CUDA_ERROR_OUT_OF_MEMORY;
 }
 
 CUresult cuArrayCreate_v2(CUarray *array, const CUDA_ARRAY_DESCRIPTOR *flat)
 {
-    if (flat == NULL)
+    if (flat == nullptr)
         return cuda()->cuArrayCreate_v2(array, flat);
     CUDA_ARRAY3D_DESCRIPTOR shape = {
         .Width = flat->Width, .Height = flat->Height, .Format = flat->Format, .NumChannels = flat->NumChannels};
@@ -108,10 +108,10 @@ CUresult cuMipmappedArrayCreate(CUmipmappedArray *array, const CUDA_ARRAY3D_DESC
     struct creation creation;
     RETURN_ON_ERROR(begin(shape, &creation));
     CUresult result = cuda()->cuMipmappedArrayCreate(array, shape, levels);
-    if (finish(&creation, result == CUDA_SUCCESS ? *array : NULL))
+    if (finish(&creation, result == CUDA_SUCCESS ? *array : nullptr))
         return result;
     cuMipmappedArrayDestroy(*array);
-    *array = NULL;
+    *array = nullptr;
     return CUDA_ERROR_OUT_OF_MEMORY;
 }
 

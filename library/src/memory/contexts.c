@@ -69,7 +69,7 @@ static CUresult finish(const struct creation *creation, CUcontext *context)
         return CUDA_SUCCESS;
     }
     cuda()->cuCtxDestroy_v2(*context);
-    *context = NULL;
+    *context = nullptr;
     return CUDA_ERROR_OUT_OF_MEMORY;
 }
 
@@ -156,7 +156,7 @@ CUresult cuDevicePrimaryCtxRetain(CUcontext *context, CUdevice device)
         return CUDA_SUCCESS;
     }
     cuda()->cuDevicePrimaryCtxRelease_v2(device);
-    *context = NULL;
+    *context = nullptr;
     return CUDA_ERROR_OUT_OF_MEMORY;
 }
 

@@ -4,7 +4,7 @@
  * request that its pool has served from its cache, the process gets a credit for further requests. They can make the pool grow
  * unseen by little more than that, which the margin of the usage's estimate covers. The next check looks for such growth.
  *
- * `pool` is the pool that the program names, or NULL.
+ * `pool` is the pool that the program names, or nullptr.
  */
 #pragma once
 

@@ -56,10 +56,10 @@ static struct allocations allocations_of(CUgraph graph)
 {
     struct allocations allocations = {0};
     size_t count = 0;
-    if (cuda()->cuGraphGetNodes(graph, NULL, &count) != CUDA_SUCCESS || count == 0)
+    if (cuda()->cuGraphGetNodes(graph, nullptr, &count) != CUDA_SUCCESS || count == 0)
         return allocations;
     CUgraphNode *nodes = (CUgraphNode *)calloc(count, sizeof(CUgraphNode));
-    if (nodes != NULL && cuda()->cuGraphGetNodes(graph, nodes, &count) == CUDA_SUCCESS)
+    if (nodes != nullptr && cuda()->cuGraphGetNodes(graph, nodes, &count) == CUDA_SUCCESS)
         for (size_t i = 0; i < count; i++)
             add_node(nodes[i], &allocations);
     free((void *)nodes);
@@ -186,7 +186,7 @@ static CUresult instantiate_with_parameters(CUresult (*instantiate)(CUgraphExec 
                                             CUgraphExec *executable, CUgraph graph, CUDA_GRAPH_INSTANTIATE_PARAMS *parameters)
 {
     struct growth growth = {0};
-    if (parameters != NULL && (parameters->flags & CUDA_GRAPH_INSTANTIATE_FLAG_UPLOAD) != 0)
+    if (parameters != nullptr && (parameters->flags & CUDA_GRAPH_INSTANTIATE_FLAG_UPLOAD) != 0)
         growth.entry = entry_of(graph);
     bool takes_memory = growth.entry.graph.least_bytes > 0;
     if (takes_memory)

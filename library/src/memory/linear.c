@@ -58,7 +58,7 @@ CUresult cuMemAllocPitch_v2(CUdeviceptr *address, size_t *pitch, size_t width, s
     uint64_t row_bytes = size_round_up(width, PITCH_UNIT_BYTES);
     uint64_t bytes = size_product(row_bytes, height);
     CUresult result = admission_reserve(&share, bytes, ALLOW_NOTHING);
-    if (result == CUDA_ERROR_OUT_OF_MEMORY && is_oversubscribed(&share) && pitch != NULL) {
+    if (result == CUDA_ERROR_OUT_OF_MEMORY && is_oversubscribed(&share) && pitch != nullptr) {
         *pitch = row_bytes;
         return allocate_managed(&share, address, bytes, CU_MEM_ATTACH_GLOBAL, true);
     }

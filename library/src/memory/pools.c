@@ -121,7 +121,7 @@ static CUresult count_if_managed(const struct request *request)
     }
     struct entry entry = books_entry(&share, BOOK_ADDRESSES, *request->address, request->bytes);
     entry.counter = COUNTER_MANAGED;
-    entry.context = NULL; /* A pool's memory outlives every context. */
+    entry.context = nullptr; /* A pool's memory outlives every context. */
     books_add(entry);
     admission_end(&share, request->bytes);
     return CUDA_SUCCESS;

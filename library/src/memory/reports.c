@@ -41,9 +41,9 @@ CUresult cuMemGetInfo_v2(size_t *available, size_t *total)
     size_t physical_total = 0;
     RETURN_ON_ERROR(cuda()->cuMemGetInfo_v2(&physical_available, &physical_total));
     uint64_t total_bytes = shown_total(&share.limits, physical_total);
-    if (available != NULL)
+    if (available != nullptr)
         *available = shown_free(&share.limits, total_bytes, usage_read(&share.limits).usage.total_bytes);
-    if (total != NULL)
+    if (total != nullptr)
         *total = total_bytes;
     return CUDA_SUCCESS;
 }

@@ -10,7 +10,7 @@ CUresult cuMemCreate(CUmemGenericAllocationHandle *handle, size_t bytes, const C
                      unsigned long long flags)
 {
     /* The properties name the device. PyTorch calls this without a context. */
-    CUdevice device = properties == NULL ? NO_DEVICE : location_device(properties->type, properties->location);
+    CUdevice device = properties == nullptr ? NO_DEVICE : location_device(properties->type, properties->location);
     if (device == NO_DEVICE)
         return cuda()->cuMemCreate(handle, bytes, properties, flags);
     struct share share;
@@ -19,7 +19,7 @@ CUresult cuMemCreate(CUmemGenericAllocationHandle *handle, size_t bytes, const C
     CUresult result = cuda()->cuMemCreate(handle, bytes, properties, flags);
     if (result == CUDA_SUCCESS) {
         struct entry entry = books_entry(&share, BOOK_PHYSICAL, *handle, bytes);
-        entry.context = NULL; /* It outlives every context. */
+        entry.context = nullptr; /* It outlives every context. */
         books_add(entry);
     }
     admission_end(&share, bytes);

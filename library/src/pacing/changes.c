@@ -49,7 +49,7 @@ CUresult cuGraphNodeSetEnabled(CUgraphExec graph, CUgraphNode node, unsigned is_
 /* cuda.h does not say that events end with a green context, and its streams do not. So they are destroyed before it. */
 CUresult cuGreenCtxDestroy(CUgreenCtx green)
 {
-    CUcontext context = NULL;
+    CUcontext context = nullptr;
     if (cuda()->cuCtxFromGreenCtx(&context, green) == CUDA_SUCCESS)
         pacers_release_context(context);
     return cuda()->cuGreenCtxDestroy(green);

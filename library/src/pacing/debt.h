@@ -4,7 +4,6 @@
 #include "pacing/values.h"
 #include "system/clock.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* More is forgiven. This bounds every pause, whatever was measured. */

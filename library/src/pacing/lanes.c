@@ -7,11 +7,11 @@ static bool is_of(const struct lane *lane, CUstream stream, pthread_t thread)
 
 static struct lane *find(struct lane lanes[LANES], CUstream stream, pthread_t thread)
 {
-    struct lane *longest_unused = NULL;
+    struct lane *longest_unused = nullptr;
     for (struct lane *lane = lanes; lane < lanes + LANES; lane++) {
         if (is_of(lane, stream, thread))
             return lane;
-        if (lane->count == 0 && (longest_unused == NULL || lane->used_at_ns < longest_unused->used_at_ns))
+        if (lane->count == 0 && (longest_unused == nullptr || lane->used_at_ns < longest_unused->used_at_ns))
             longest_unused = lane;
     }
     return longest_unused;
@@ -20,8 +20,8 @@ static struct lane *find(struct lane lanes[LANES], CUstream stream, pthread_t th
 struct lane *lanes_take(struct lane lanes[LANES], CUstream stream, int64_t now_ns)
 {
     struct lane *lane = find(lanes, stream, pthread_self());
-    if (lane == NULL)
-        return NULL;
+    if (lane == nullptr)
+        return nullptr;
     lane->stream = stream;
     lane->thread = pthread_self();
     lane->used_at_ns = now_ns;
@@ -31,7 +31,7 @@ struct lane *lanes_take(struct lane lanes[LANES], CUstream stream, int64_t now_n
 bool lanes_is_unused_since(struct lane lanes[LANES], CUstream stream, int64_t time_ns)
 {
     const struct lane *lane = find(lanes, stream, pthread_self());
-    return lane != NULL && is_of(lane, stream, pthread_self()) && lane->used_at_ns < time_ns;
+    return lane != nullptr && is_of(lane, stream, pthread_self()) && lane->used_at_ns < time_ns;
 }
 
 bool lanes_may_overlap(const struct lane lanes[LANES], int64_t since_ns)
@@ -50,7 +50,7 @@ bool lanes_may_overlap(const struct lane lanes[LANES], int64_t since_ns)
 struct timer *lane_push(struct lane *lane, struct bill bill)
 {
     if (lane->count == LANE_LENGTH)
-        return NULL;
+        return nullptr;
     struct timed_launch *launch = &lane->launches[(lane->oldest + lane->count) % LANE_LENGTH];
     launch->bill = bill;
     launch->timer.state = TIMER_RUNNING;
@@ -61,7 +61,7 @@ struct timer *lane_push(struct lane *lane, struct bill bill)
 
 const struct timed_launch *lane_oldest(const struct lane *lane)
 {
-    return lane->count == 0 ? NULL : &lane->launches[lane->oldest];
+    return lane->count == 0 ? nullptr : &lane->launches[lane->oldest];
 }
 
 void lane_pop(struct lane *lane)

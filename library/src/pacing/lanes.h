@@ -27,7 +27,7 @@ struct lane {
     struct timed_launch launches[LANE_LENGTH];
 };
 
-/* Returns the calling thread's lane for a stream, or NULL if all lanes are busy with others. */
+/* Returns the calling thread's lane for a stream, or nullptr if all lanes are busy with others. */
 struct lane *lanes_take(struct lane lanes[LANES], CUstream stream, int64_t now_ns);
 
 /* Whether the calling thread has a lane for a stream, and has last used it before that time. */
@@ -36,9 +36,9 @@ bool lanes_is_unused_since(struct lane lanes[LANES], CUstream stream, int64_t ti
 /* Whether several lanes were used since that time, and one has unsettled launches. A new launch may then overlap with them. */
 bool lanes_may_overlap(const struct lane lanes[LANES], int64_t since_ns);
 
-/* Returns a timer that the caller must start, or NULL if the lane is full. */
+/* Returns a timer that the caller must start, or nullptr if the lane is full. */
 struct timer *lane_push(struct lane *lane, struct bill bill);
 
-/* Returns NULL if the lane is empty. */
+/* Returns nullptr if the lane is empty. */
 const struct timed_launch *lane_oldest(const struct lane *lane);
 void lane_pop(struct lane *lane);

@@ -64,7 +64,7 @@ CUresult cuLaunchCooperativeKernel_ptsz(KERNEL_PARAMETERS)
 
 CUresult cuLaunchKernelEx(const CUlaunchConfig *config, CUfunction function, void **arguments, void **extra)
 {
-    if (!limits_has_compute_limit() || config == NULL)
+    if (!limits_has_compute_limit() || config == nullptr)
         return cuda()->cuLaunchKernelEx(config, function, arguments, extra);
     struct launch launch = begin_kernel(config, function, config->hStream);
     return pacing_end(&launch, cuda()->cuLaunchKernelEx(config, function, arguments, extra));
@@ -72,7 +72,7 @@ CUresult cuLaunchKernelEx(const CUlaunchConfig *config, CUfunction function, voi
 
 CUresult cuLaunchKernelEx_ptsz(const CUlaunchConfig *config, CUfunction function, void **arguments, void **extra)
 {
-    if (!limits_has_compute_limit() || config == NULL)
+    if (!limits_has_compute_limit() || config == nullptr)
         return cuda()->cuLaunchKernelEx_ptsz(config, function, arguments, extra);
     struct launch launch = begin_kernel(config, function, stream_per_thread(config->hStream));
     return pacing_end(&launch, cuda()->cuLaunchKernelEx_ptsz(config, function, arguments, extra));

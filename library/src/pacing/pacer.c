@@ -66,7 +66,7 @@ static void book(struct pacer *pacer, struct totals totals)
 
 static void settle_lane(struct pacer *pacer, struct lane *lane)
 {
-    for (const struct timed_launch *launch = lane_oldest(lane); launch != NULL; launch = lane_oldest(lane)) {
+    for (const struct timed_launch *launch = lane_oldest(lane); launch != nullptr; launch = lane_oldest(lane)) {
         struct measurement measurement;
         CUresult result = timer_read(&launch->timer, &measurement);
         if (result == CUDA_ERROR_NOT_READY)
@@ -107,7 +107,7 @@ void pacer_refresh(struct pacer *pacer)
     int64_t refreshed_at_ns = pacer->now_ns;
     pacer->percent = NO_LIMIT_PERCENT;
     pacer->now_ns = clock_now_ns();
-    if (pacer->uuid == NULL || !limits_of_gpu(pacer->uuid, &limits) || limits.cores_percent == NO_LIMIT_PERCENT)
+    if (pacer->uuid == nullptr || !limits_of_gpu(pacer->uuid, &limits) || limits.cores_percent == NO_LIMIT_PERCENT)
         return;
     keep_lanes(pacer, pacer->now_ns - refreshed_at_ns);
     if (pacer->compared_at_ns == 0 || pacer->now_ns - pacer->compared_at_ns >= COMPARE_EVERY_NS)
@@ -123,9 +123,9 @@ void pacer_refresh(struct pacer *pacer)
 struct timer *pacer_charge(struct pacer *pacer, struct bill bill, CUstream stream)
 {
     book(pacer, (struct totals){.charged_ns = bill.prepaid_ns});
-    struct lane *lane = bill.weight == 0 ? NULL : lanes_take(pacer->lanes, stream, pacer->now_ns);
-    if (lane == NULL)
-        return NULL;
+    struct lane *lane = bill.weight == 0 ? nullptr : lanes_take(pacer->lanes, stream, pacer->now_ns);
+    if (lane == nullptr)
+        return nullptr;
     if (lane->number == 0)
         lane->number = account_new_lane(pacer->account);
     account_use_lane(pacer->account, lane->number, pacer->now_ns);

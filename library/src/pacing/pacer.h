@@ -9,7 +9,7 @@
 
 struct pacer {
     CUcontext context;
-    const char *uuid; /* NULL if the container has no share of the context's GPU */
+    const char *uuid; /* nullptr if the container has no share of the context's GPU */
     struct pacing_shared *account;
 
     /* As of the last refresh. */
@@ -38,7 +38,7 @@ void pacer_init(struct pacer *pacer, CUcontext context);
 /* Reads the clock and the limit. When they are due, it also reads NVML, and settles the launches that have run. */
 void pacer_refresh(struct pacer *pacer);
 
-/* Charges a launch in advance. Returns the timer that the caller must start, or NULL. */
+/* Charges a launch in advance. Returns the timer that the caller must start, or nullptr. */
 struct timer *pacer_charge(struct pacer *pacer, struct bill bill, CUstream stream);
 
 /* The pacer must not be used afterwards. */

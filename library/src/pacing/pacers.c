@@ -14,7 +14,7 @@ struct entry {
     unsigned long long context_id; /* of the pacer */
     uint64_t set_ups;
     atomic_bool is_set_up;
-    _Atomic(CUcontext) context; /* NULL if the entry is free */
+    _Atomic(CUcontext) context; /* nullptr if the entry is free */
     struct entry *next;
 };
 
@@ -25,7 +25,7 @@ static pthread_mutex_t entries_mutex = PTHREAD_MUTEX_INITIALIZER;
 static struct entry *find(CUcontext context)
 {
     struct entry *entry = entries;
-    while (entry != NULL && entry->context != context)
+    while (entry != nullptr && entry->context != context)
         entry = entry->next;
     return entry;
 }
@@ -33,9 +33,9 @@ static struct entry *find(CUcontext context)
 static struct entry *add_free_entry(void)
 {
     struct entry *entry = calloc(1, sizeof *entry);
-    if (entry == NULL)
-        return NULL;
-    pthread_mutex_init(&entry->mutex, NULL);
+    if (entry == nullptr)
+        return nullptr;
+    pthread_mutex_init(&entry->mutex, nullptr);
     entry->next = entries;
     entries = entry;
     return entry;
@@ -45,11 +45,11 @@ static struct entry *claim(CUcontext context)
 {
     pthread_mutex_lock(&entries_mutex);
     struct entry *entry = find(context);
-    if (entry == NULL)
-        entry = find(NULL);
-    if (entry == NULL)
+    if (entry == nullptr)
+        entry = find(nullptr);
+    if (entry == nullptr)
         entry = add_free_entry();
-    if (entry != NULL)
+    if (entry != nullptr)
         entry->context = context;
     pthread_mutex_unlock(&entries_mutex);
     return entry;
@@ -58,10 +58,10 @@ static struct entry *claim(CUcontext context)
 struct pacer *pacers_lock_context(CUcontext context)
 {
     struct entry *entry = find(context);
-    if (entry == NULL)
+    if (entry == nullptr)
         entry = claim(context);
-    if (entry == NULL)
-        return NULL;
+    if (entry == nullptr)
+        return nullptr;
     /* A context can end without passing a hook, but the driver never reuses its ID. Before CUDA 12 the ID stays 0. */
     unsigned long long id = 0;
     cuda()->cuCtxGetId(context, &id);
@@ -93,20 +93,20 @@ bool pacers_sleep(struct pacer *pacer, int64_t duration_ns)
 
 void pacers_forget_context(CUcontext context)
 {
-    struct entry *entry = context == NULL ? NULL : find(context);
-    if (entry == NULL)
+    struct entry *entry = context == nullptr ? nullptr : find(context);
+    if (entry == nullptr)
         return;
     entry->is_set_up = false;
-    entry->context = NULL;
+    entry->context = nullptr;
 }
 
 void pacers_release_context(CUcontext context)
 {
     DEFER_CANCELLATION();
-    if (context == NULL || find(context) == NULL)
+    if (context == nullptr || find(context) == nullptr)
         return;
     struct pacer *pacer = pacers_lock_context(context);
-    if (pacer == NULL)
+    if (pacer == nullptr)
         return;
     pacer_destroy_events(pacer);
     pacers_forget_context(context);
@@ -116,7 +116,7 @@ void pacers_release_context(CUcontext context)
 /* A graph can be launched in any context. */
 void pacers_drop_price(uint64_t key)
 {
-    for (struct entry *entry = entries; entry != NULL; entry = entry->next) {
+    for (struct entry *entry = entries; entry != nullptr; entry = entry->next) {
         pthread_mutex_lock(&entry->mutex);
         prices_drop(&entry->pacer.prices, key, clock_now_ns());
         pthread_mutex_unlock(&entry->mutex);

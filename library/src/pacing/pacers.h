@@ -3,7 +3,7 @@
 
 #include "pacing/pacer.h"
 
-/* Returns the locked pacer of a live context, or NULL if there is no memory. A pacer is never freed. */
+/* Returns the locked pacer of a live context, or nullptr if there is no memory. A pacer is never freed. */
 struct pacer *pacers_lock_context(CUcontext context);
 
 void pacers_unlock(struct pacer *pacer);

@@ -14,30 +14,30 @@
  * The CUDA runtime passes a CUkernel in place of a CUfunction. Drivers before 545 have neither query. */
 static bool is_collective(CUcontext context, CUfunction function)
 {
-    if (function == NULL)
+    if (function == nullptr)
         return false;
-    const char *name = NULL;
+    const char *name = nullptr;
     struct visit visit = visit_begin(context);
     CUresult result = cuda()->cuFuncGetName(&name, function);
     if (result != CUDA_SUCCESS)
         result = cuda()->cuKernelGetName(&name, (CUkernel)function);
     visit_end(visit);
-    return result == CUDA_SUCCESS && name != NULL && strstr(name, "nccl") != NULL;
+    return result == CUDA_SUCCESS && name != nullptr && strstr(name, "nccl") != nullptr;
 }
 
 static struct bill bill_of(struct pacer *pacer, const struct launch *launch)
 {
     struct shape *shape = prices_find(&pacer->prices, launch->key);
-    bool is_first = shape == NULL;
+    bool is_first = shape == nullptr;
     if (is_first)
         shape = prices_add(&pacer->prices, launch->key);
     /* The driver can reuse a function's handle, and another kernel must not inherit a collective's exemption. */
     if (is_first || shape->is_collective)
         shape->is_collective = is_collective(pacer->context, launch->function);
-    if (launch->function == NULL)
+    if (launch->function == nullptr)
         pacer->has_graphs = true;
     /* A graph can contain a collective of any name. With several GPUs, any kernel can be one. */
-    if (launch->function == NULL || pacer->has_other_gpus)
+    if (launch->function == nullptr || pacer->has_other_gpus)
         shape->may_wait = true;
     struct bill bill = prices_bill(&pacer->prices, shape, pacer->recent_lanes);
     bill.is_first = is_first;
@@ -48,12 +48,12 @@ static struct timer *admit(struct pacer *pacer, const struct launch *launch)
 {
     pacer_refresh(pacer);
     if (pacer->percent == NO_LIMIT_PERCENT)
-        return NULL;
+        return nullptr;
     struct bill bill = bill_of(pacer, launch);
     if (bill.lacks_price && !pause_for_prices(pacer, launch->stream))
-        return NULL;
+        return nullptr;
     if (!bill.is_collective && !pause_for_debt(pacer, launch->stream))
-        return NULL;
+        return nullptr;
     return pacer_charge(pacer, bill, launch->stream);
 }
 
@@ -63,23 +63,23 @@ void pacing_begin(struct launch *launch)
     /* In a forked child the first call fails, so the child never takes a lock that its parent held. */
     if (stream_is_capturing(launch->stream))
         return;
-    if (stream_context(launch->stream, &launch->context) != CUDA_SUCCESS || launch->context == NULL)
+    if (stream_context(launch->stream, &launch->context) != CUDA_SUCCESS || launch->context == nullptr)
         return;
     /* A library can initialize the driver without passing our cuInit. Joining calls the loader, so it comes before the lock. */
     if (membership_join() != CUDA_SUCCESS)
         return;
     struct pacer *pacer = pacers_lock_context(launch->context);
-    if (pacer == NULL)
+    if (pacer == nullptr)
         return;
     struct timer *timer = admit(pacer, launch);
     pacers_unlock(pacer);
-    if (timer != NULL && timer_start(timer, launch->context, launch->stream))
+    if (timer != nullptr && timer_start(timer, launch->context, launch->stream))
         launch->timer = timer;
 }
 
 CUresult pacing_end(const struct launch *launch, CUresult result)
 {
-    if (launch->timer != NULL)
+    if (launch->timer != nullptr)
         timer_stop(launch->timer, launch->context, launch->stream, result);
     return result;
 }

@@ -7,7 +7,7 @@
 
 struct launch {
     CUstream stream;
-    CUfunction function; /* NULL for a graph */
+    CUfunction function; /* nullptr for a graph */
     uint64_t key;        /* of its shape; never 0 */
 
     /* Set by pacing_begin if the launch is timed. */

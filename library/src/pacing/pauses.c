@@ -28,7 +28,7 @@ static bool sleep_unlocked(struct pacer *pacer, int64_t duration_ns)
 static bool has_many_unpriced(struct pacer *pacer, CUstream stream)
 {
     const struct lane *lane = lanes_take(pacer->lanes, stream, pacer->now_ns);
-    return lane != NULL && lane->unpriced_count >= MAX_UNPRICED;
+    return lane != nullptr && lane->unpriced_count >= MAX_UNPRICED;
 }
 
 bool pause_for_prices(struct pacer *pacer, CUstream stream)

@@ -77,7 +77,7 @@ static struct shape *search(struct prices *prices, uint64_t key, uint64_t wanted
         if (shape->key == wanted)
             return shape;
     }
-    return NULL;
+    return nullptr;
 }
 
 struct shape *prices_find(struct prices *prices, uint64_t key)
@@ -88,7 +88,7 @@ struct shape *prices_find(struct prices *prices, uint64_t key)
 struct shape *prices_add(struct prices *prices, uint64_t key)
 {
     struct shape *shape = search(prices, key, 0);
-    if (shape == NULL)
+    if (shape == nullptr)
         shape = &prices->shapes[(key + draw(prices, PLACES)) % SHAPES];
     *shape = (struct shape){.key = key};
     return shape;
@@ -97,7 +97,7 @@ struct shape *prices_add(struct prices *prices, uint64_t key)
 void prices_drop(struct prices *prices, uint64_t key, int64_t now_ns)
 {
     struct shape *shape = prices_find(prices, key);
-    if (shape == NULL || now_ns < shape->kept_until_ns)
+    if (shape == nullptr || now_ns < shape->kept_until_ns)
         return;
     shape->measurements = 0;
     shape->kept_until_ns = now_ns + KEPT_NS;
@@ -165,7 +165,7 @@ struct totals prices_settle(struct prices *prices, const struct bill *bill, stru
 
     struct shape replaced = {.may_wait = bill->may_wait};
     struct shape *shape = prices_find(prices, bill->key);
-    if (shape == NULL)
+    if (shape == nullptr)
         shape = &replaced;
 
     int64_t certain_ns = measurement.elapsed_ns - measurement.doubtful_ns;

@@ -42,7 +42,7 @@ struct bill {
 uint64_t prices_key_of_kernel(const void *function, uint64_t blocks, uint64_t threads);
 uint64_t prices_key_of_graph(const void *graph);
 
-/* Returns NULL for a shape that is new or was replaced. */
+/* Returns nullptr for a shape that is new or was replaced. */
 struct shape *prices_find(struct prices *prices, uint64_t key);
 struct shape *prices_add(struct prices *prices, uint64_t key);
 

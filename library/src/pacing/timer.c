@@ -14,8 +14,8 @@ enum { EVENT_NS = 3000 };
 
 static CUresult ensure_event(CUevent *event)
 {
-    CUevent created = NULL;
-    if (*event != NULL)
+    CUevent created = nullptr;
+    if (*event != nullptr)
         return CUDA_SUCCESS;
     RETURN_ON_ERROR(cuda()->cuEventCreate(&created, CU_EVENT_DEFAULT));
     *event = created;
@@ -77,8 +77,8 @@ CUresult timer_read(const struct timer *timer, struct measurement *measurement)
 
 void timer_destroy_events(const struct timer *timer)
 {
-    if (timer->start != NULL)
+    if (timer->start != nullptr)
         cuda()->cuEventDestroy_v2(timer->start);
-    if (timer->end != NULL)
+    if (timer->end != nullptr)
         cuda()->cuEventDestroy_v2(timer->end);
 }

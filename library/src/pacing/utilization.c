@@ -68,7 +68,7 @@ static int query_total_percent(nvmlDevice_t gpu, unsigned long long since_us, nv
 
 static bool query(const char *uuid, unsigned long long since_us, struct samples *samples)
 {
-    nvmlDevice_t gpu = NULL;
+    nvmlDevice_t gpu = nullptr;
     /* The pacer's lock is held, so only a reading of the memory may try again to load NVML. */
     if (!driver_has_nvml() || driver_find_gpu(uuid, &gpu) != NVML_SUCCESS)
         return false;
@@ -89,7 +89,7 @@ static bool query(const char *uuid, unsigned long long since_us, struct samples 
 static struct recorded_pids read_recorded_if_needed(void)
 {
     const struct ledger_row *row = ledger_own_row();
-    return row != NULL && row->pid != 0 ? (struct recorded_pids){NULL} : pids_read_recorded();
+    return row != nullptr && row->pid != 0 ? (struct recorded_pids){nullptr} : pids_read_recorded();
 }
 
 /* Newer open kernel modules give the samples of other PID namespaces to no process. Source: their kern_perf_ctrl.c. */
@@ -132,7 +132,7 @@ struct utilization utilization_read(const char *uuid, int64_t span_ns)
 {
     struct utilization utilization = {.is_known = false};
     struct samples *samples = calloc(1, sizeof *samples);
-    if (samples != NULL && query(uuid, time_of_day_us(span_ns), samples))
+    if (samples != nullptr && query(uuid, time_of_day_us(span_ns), samples))
         utilization = add_up(samples);
     free(samples);
     return utilization;

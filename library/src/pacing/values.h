@@ -1,7 +1,6 @@
 /* The values that pass between the parts of the compute limit. docs/dev/pacing.md has the design. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { NO_LIMIT_PERCENT = 100 };

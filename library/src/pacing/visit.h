@@ -18,7 +18,7 @@ static inline struct visit visit_begin(CUcontext context)
 
 static inline void visit_end(struct visit visit)
 {
-    CUcontext context = NULL;
+    CUcontext context = nullptr;
     if (visit.is_inside)
         cuda()->cuCtxPopCurrent_v2(&context);
     capture_restore(visit.mode);

@@ -3,7 +3,6 @@
  */
 #include "registry/errors.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 
@@ -29,7 +28,7 @@ static bool names_a_holder(const unsigned char *headers, size_t length)
  * because it does not know this library's mounts. */
 const char *errors_rejection_in(const unsigned char *headers, size_t length)
 {
-    if (memmem(headers, length, PERMISSION_DENIED, strlen(PERMISSION_DENIED)) != NULL)
+    if (memmem(headers, length, PERMISSION_DENIED, strlen(PERMISSION_DENIED)) != nullptr)
         return "permission denied; registry's log has the reason";
-    return names_a_holder(headers, length) ? "another container holds this share; use a separate request for each" : NULL;
+    return names_a_holder(headers, length) ? "another container holds this share; use a separate request for each" : nullptr;
 }

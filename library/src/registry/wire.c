@@ -3,7 +3,6 @@
 
 #include "registry/errors.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -180,7 +179,7 @@ static enum verdict decode_message(struct span message, char reason[MAX_REASON_B
     enum verdict verdict = VERDICT_ACCEPTED;
     while (message.length > 0) {
         uint64_t tag = 0;
-        struct span value = {NULL, 0};
+        struct span value = {nullptr, 0};
         if (!take_varint(&message, &tag) || tag >> 3 == 0 || !take_value(&message, tag & 7, &value))
             return VERDICT_MALFORMED;
         if (tag >> 3 != REJECTION)
@@ -208,7 +207,7 @@ static enum verdict decode_data(struct span data, char reason[MAX_REASON_BYTES])
 static enum verdict decode_error(struct span headers, char reason[MAX_REASON_BYTES])
 {
     const char *rejection = errors_rejection_in(headers.next, headers.length);
-    if (rejection == NULL)
+    if (rejection == nullptr)
         return VERDICT_NONE;
     snprintf(reason, MAX_REASON_BYTES, "%s", rejection);
     return VERDICT_REJECTED;

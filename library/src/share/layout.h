@@ -72,4 +72,4 @@ struct limits_file {
 };
 
 /* Python packs the fields, so the compiler must add no padding. */
-_Static_assert(sizeof(struct limits_file) == 2560, "the layout differs from vgpu_state's");
+static_assert(sizeof(struct limits_file) == 2560, "the layout differs from vgpu_state's");

@@ -20,10 +20,10 @@ enum lock { OWNER_LOCK, FAMILY_LOCK, LOCKS };
 
 enum { ALLOCATION_ATTEMPTS = 100 };
 
-_Static_assert(offsetof(struct ledger, rows) == LEDGER_HEADER_BYTES, "the header differs from vgpu_state's");
-_Static_assert(sizeof(struct ledger_row) == LEDGER_ROW_BYTES, "a row differs from vgpu_state's");
-_Static_assert((int)COUNTER_MANAGED == LEDGER_MANAGED_COUNTER, "the counters differ from vgpu_state's");
-_Static_assert(OWNER_LOCK == 0 && (int)LOCKS == LEDGER_ROW_LOCKS, "the locks differ from vgpu_state's");
+static_assert(offsetof(struct ledger, rows) == LEDGER_HEADER_BYTES, "the header differs from vgpu_state's");
+static_assert(sizeof(struct ledger_row) == LEDGER_ROW_BYTES, "a row differs from vgpu_state's");
+static_assert((int)COUNTER_MANAGED == LEDGER_MANAGED_COUNTER, "the counters differ from vgpu_state's");
+static_assert(OWNER_LOCK == 0 && (int)LOCKS == LEDGER_ROW_LOCKS, "the locks differ from vgpu_state's");
 
 static struct ledger *_Atomic current;
 static struct ledger private_ledger;
@@ -73,7 +73,7 @@ static struct ledger *map_file(void)
         return &private_ledger;
     struct ledger *mapped = MAP_FAILED;
     if (allocate_file(fd))
-        mapped = mmap(NULL, sizeof *mapped, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+        mapped = mmap(nullptr, sizeof *mapped, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     mapped_inode = inode_of(fd);
     close(fd);
     return mapped == MAP_FAILED ? &private_ledger : mapped;
@@ -82,7 +82,7 @@ static struct ledger *map_file(void)
 struct ledger *ledger(void)
 {
     struct ledger *known = current;
-    if (known != NULL)
+    if (known != nullptr)
         return known;
     struct ledger *mapped = map_file();
     if (atomic_compare_exchange_strong(&current, &known, mapped))
@@ -130,7 +130,7 @@ static unsigned lock_free_row(int owner_fd, int family_fd)
 /* Keeps the locks of a descriptor after it is closed. `advice` says whether forked children keep them too. */
 static bool hold_locks(int fd, int advice)
 {
-    void *page = mmap(NULL, 1, PROT_NONE, MAP_SHARED, fd, 0);
+    void *page = mmap(nullptr, 1, PROT_NONE, MAP_SHARED, fd, 0);
     return page != MAP_FAILED && madvise(page, 1, advice) == 0;
 }
 
@@ -183,7 +183,7 @@ void ledger_take_row(void)
 
 struct ledger_row *ledger_own_row(void)
 {
-    return row_owner == getpid() ? own_row : NULL;
+    return row_owner == getpid() ? own_row : nullptr;
 }
 
 void ledger_add(int slot, enum counter counter, uint64_t bytes)

@@ -9,7 +9,6 @@
 #include "share/layout.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum counter {
@@ -41,7 +40,7 @@ struct ledger {
     struct pacing_shared pacing[LIMITS_SLOTS];
 };
 
-/* Never returns NULL. If the file is unusable, the process gets a ledger of its own. */
+/* Never returns nullptr. If the file is unusable, the process gets a ledger of its own. */
 struct ledger *ledger(void);
 
 /* Returns how many rows have ever had an owner. */
@@ -50,7 +49,7 @@ unsigned ledger_row_count(void);
 /* Gives this process a row. Call it once. */
 void ledger_take_row(void);
 
-/* Returns NULL before ledger_take_row, and in a forked child. */
+/* Returns nullptr before ledger_take_row, and in a forked child. */
 struct ledger_row *ledger_own_row(void);
 
 /* These change a counter of the own row, which must exist. */

@@ -26,16 +26,16 @@ static const struct limits_file *map_file(void)
     DEFER_CANCELLATION();
     int fd = open(LIMITS_PATH, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
-        return NULL;
+        return nullptr;
     struct limits_file *file = MAP_FAILED;
     if (lseek(fd, 0, SEEK_END) == LIMITS_FILE_BYTES)
-        file = mmap(NULL, sizeof *file, PROT_READ, MAP_SHARED, fd, 0);
+        file = mmap(nullptr, sizeof *file, PROT_READ, MAP_SHARED, fd, 0);
     close(fd);
     if (file == MAP_FAILED)
-        return NULL;
+        return nullptr;
     if (!has_valid_head(file)) {
         munmap(file, sizeof *file);
-        return NULL;
+        return nullptr;
     }
     return file;
 }
@@ -44,10 +44,10 @@ const struct limits_file *limits_file(void)
 {
     static const struct limits_file *_Atomic mapped;
     const struct limits_file *file = mapped;
-    if (file != NULL)
+    if (file != nullptr)
         return file;
     file = map_file();
-    if (file != NULL)
+    if (file != nullptr)
         mapped = file;
     return file;
 }
@@ -102,7 +102,7 @@ static bool read_limits(const struct limits_file *file, int index, struct limits
 bool limits_of_gpu(const char *uuid, struct limits *limits)
 {
     const struct limits_file *file = limits_file();
-    if (file == NULL)
+    if (file == nullptr)
         return false;
     for (int index = 0; index < LIMITS_SLOTS; index++) {
         const struct limits_slot *slot = &file->slots[index];
@@ -115,7 +115,7 @@ bool limits_of_gpu(const char *uuid, struct limits *limits)
 bool limits_of_only_gpu(struct limits *limits)
 {
     const struct limits_file *file = limits_file();
-    if (file == NULL)
+    if (file == nullptr)
         return false;
     int count = 0;
     int last = 0;
@@ -131,7 +131,7 @@ bool limits_of_only_gpu(struct limits *limits)
 bool limits_has_compute_limit(void)
 {
     const struct limits_file *file = limits_file();
-    if (file == NULL)
+    if (file == nullptr)
         return false;
     for (int index = 0; index < LIMITS_SLOTS; index++) {
         int32_t percent = __atomic_load_n(&file->slots[index].cores_percent, __ATOMIC_RELAXED);

@@ -3,7 +3,6 @@
 
 #include "share/layout.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The container's limits on one GPU. */
@@ -16,7 +15,7 @@ struct limits {
     int ceiling_percent;     /* at least cores_percent, and more with the policy `balance` */
 };
 
-/* Returns NULL if the file is missing or invalid. Its texts may lack a terminator. */
+/* Returns nullptr if the file is missing or invalid. Its texts may lack a terminator. */
 const struct limits_file *limits_file(void);
 
 /* Returns false if the container has no valid share of this GPU. */

@@ -31,7 +31,7 @@ CUresult membership_join(void)
     if (outcome != CUDA_ERROR_NOT_READY)
         return outcome;
     const struct limits_file *limits = limits_file();
-    if (limits == NULL) {
+    if (limits == nullptr) {
         LOG_ONCE(LIMITS_PATH " is missing or invalid, so CUDA is unavailable; recreate the pod");
         return CUDA_ERROR_NOT_PERMITTED;
     }

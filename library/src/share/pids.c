@@ -16,9 +16,9 @@ struct recorded_pids pids_read_recorded(void)
 {
     int fd = open(PIDS_PATH, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
-        return (struct recorded_pids){NULL};
+        return (struct recorded_pids){nullptr};
     char *text = malloc(MAX_LIST_BYTES + 1);
-    if (text != NULL) {
+    if (text != nullptr) {
         ssize_t length = read(fd, text, MAX_LIST_BYTES);
         text[length > 0 ? length : 0] = '\0';
     }
@@ -29,11 +29,11 @@ struct recorded_pids pids_read_recorded(void)
 /* Only a whole line of digits counts. */
 bool pids_is_recorded(struct recorded_pids recorded, unsigned pid)
 {
-    if (recorded.text == NULL || pid == 0)
+    if (recorded.text == nullptr || pid == 0)
         return false;
     const char *line = recorded.text;
-    for (const char *end = strchr(line, '\n'); end != NULL; end = strchr(line, '\n')) {
-        if (line + strspn(line, "0123456789") == end && line != end && strtoul(line, NULL, 10) == pid)
+    for (const char *end = strchr(line, '\n'); end != nullptr; end = strchr(line, '\n')) {
+        if (line + strspn(line, "0123456789") == end && line != end && strtoul(line, nullptr, 10) == pid)
             return true;
         line = end + 1;
     }

@@ -1,11 +1,9 @@
 /* Which of the PIDs that NVML reports belong to this container. */
 #pragma once
 
-#include <stdbool.h>
-
 /* The PIDs that registry has recorded. They include programs that use the GPU without CUDA. */
 struct recorded_pids {
-    char *text; /* NULL if there is no list */
+    char *text; /* nullptr if there is no list */
 };
 
 struct recorded_pids pids_read_recorded(void);

@@ -8,7 +8,7 @@
 #include <pthread.h>
 
 /* Lasts until the end of the block. The thread is then cancelled at the program's next cancellation point. */
-#define DEFER_CANCELLATION() __attribute__((cleanup(cancellation_restore), unused)) int cancellation_ = cancellation_disable()
+#define DEFER_CANCELLATION() [[gnu::cleanup(cancellation_restore), maybe_unused]] int cancellation_ = cancellation_disable()
 
 static inline int cancellation_disable(void)
 {

@@ -23,5 +23,5 @@ void clock_sleep_ns(int64_t duration_ns)
 {
     DEFER_CANCELLATION();
     struct timespec duration = {.tv_sec = duration_ns / SECOND_NS, .tv_nsec = duration_ns % SECOND_NS};
-    clock_nanosleep(CLOCK_MONOTONIC, 0, &duration, NULL);
+    clock_nanosleep(CLOCK_MONOTONIC, 0, &duration, nullptr);
 }

@@ -17,7 +17,7 @@
 #pragma weak dlmopen
 #pragma weak dlsym
 
-#define LIBDL(name) ((name) != NULL ? (name) : (__typeof__(&(name)))libdl_find(#name))
+#define LIBDL(name) ((name) != nullptr ? (name) : (typeof(&(name)))libdl_find(#name))
 
-/* Loads libdl, and returns one of its functions. Returns NULL in musl, and since glibc 2.34. */
+/* Loads libdl, and returns one of its functions. Returns nullptr in musl, and since glibc 2.34. */
 void *libdl_find(const char *name);

@@ -3,7 +3,7 @@
 
 #include <stdatomic.h>
 
-__attribute__((format(printf, 1, 2))) void log_line(const char *format, ...);
+[[gnu::format(printf, 1, 2)]] void log_line(const char *format, ...);
 
 /* Prints a message only the first time that the process reaches this line of the source. */
 #define LOG_ONCE(...) \

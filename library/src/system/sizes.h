@@ -1,6 +1,7 @@
 /* Arithmetic on sizes. It saturates, so an absurd size is too large for any share instead of small. */
 #pragma once
 
+#include <stdckdint.h>
 #include <stdint.h>
 
 #define MIB (UINT64_C(1) << 20)
@@ -14,7 +15,7 @@ static inline uint64_t size_sum(uint64_t a, uint64_t b)
 static inline uint64_t size_product(uint64_t a, uint64_t b)
 {
     uint64_t product = 0;
-    return __builtin_mul_overflow(a, b, &product) ? UINT64_MAX : product;
+    return ckd_mul(&product, a, b) ? UINT64_MAX : product;
 }
 
 /* Returns what is left of `total`, or 0. */

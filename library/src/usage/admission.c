@@ -95,7 +95,7 @@ static bool make_room(const struct share *share)
 {
     CUstreamCaptureMode mode = capture_relax();
     bool has_trimmed = caches_trim(share);
-    bool has_corrected = books_remove_if(is_freed_managed_memory, NULL);
+    bool has_corrected = books_remove_if(is_freed_managed_memory, nullptr);
     capture_restore(mode);
     return has_trimmed || has_corrected;
 }

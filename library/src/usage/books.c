@@ -19,7 +19,7 @@ static struct node *buckets[BUCKETS];
 /* Returns false in a forked child, which has its parent's entries, and perhaps a locked mutex. */
 static bool lock_books(void)
 {
-    return ledger_own_row() != NULL && pthread_mutex_lock(&mutex) == 0;
+    return ledger_own_row() != nullptr && pthread_mutex_lock(&mutex) == 0;
 }
 
 static void unlock_books(void)
@@ -32,7 +32,7 @@ static struct node **link_to(enum book book, uint64_t key)
 {
     /* Fibonacci hashing, because the low bits of addresses are all zero. */
     struct node **link = &buckets[key * UINT64_C(0x9E3779B97F4A7C15) >> (64 - BUCKET_BITS)];
-    while (*link != NULL && ((*link)->entry.key != key || (*link)->entry.book != book))
+    while (*link != nullptr && ((*link)->entry.key != key || (*link)->entry.book != book))
         link = &(*link)->next;
     return link;
 }
@@ -47,7 +47,7 @@ static void remove_at(struct node **link)
 
 struct entry books_entry(const struct share *share, enum book book, uint64_t key, uint64_t bytes)
 {
-    CUcontext context = NULL;
+    CUcontext context = nullptr;
     cuda()->cuCtxGetCurrent(&context);
     return (struct entry){
         .book = book,
@@ -67,10 +67,10 @@ void books_add(struct entry entry)
     /* Without memory for the entry, the bytes stay counted until the process exits. */
     ledger_add(entry.slot, entry.counter, entry.bytes);
     struct node **link = link_to(entry.book, entry.key);
-    if (*link != NULL)
+    if (*link != nullptr)
         remove_at(link);
     struct node *node = malloc(sizeof *node);
-    if (node != NULL) {
+    if (node != nullptr) {
         *node = (struct node){entry, *link};
         *link = node;
     }
@@ -82,10 +82,10 @@ bool books_find(enum book book, uint64_t key, struct entry *found)
     if (!lock_books())
         return false;
     const struct node *node = *link_to(book, key);
-    if (node != NULL)
+    if (node != nullptr)
         *found = node->entry;
     unlock_books();
-    return node != NULL;
+    return node != nullptr;
 }
 
 bool books_retain(enum book book, uint64_t key)
@@ -93,10 +93,10 @@ bool books_retain(enum book book, uint64_t key)
     if (!lock_books())
         return false;
     struct node *node = *link_to(book, key);
-    if (node != NULL)
+    if (node != nullptr)
         node->entry.references++;
     unlock_books();
-    return node != NULL;
+    return node != nullptr;
 }
 
 bool books_release(enum book book, uint64_t key, struct entry *released)
@@ -104,7 +104,7 @@ bool books_release(enum book book, uint64_t key, struct entry *released)
     if (!lock_books())
         return false;
     struct node **link = link_to(book, key);
-    bool is_found = *link != NULL;
+    bool is_found = *link != nullptr;
     if (is_found) {
         *released = (*link)->entry;
         if (released->references == 0)
@@ -130,7 +130,7 @@ bool books_has_any(entry_test *test, const void *argument)
         return false;
     bool is_found = false;
     for (size_t i = 0; i < BUCKETS && !is_found; i++)
-        for (const struct node *node = buckets[i]; node != NULL && !is_found; node = node->next)
+        for (const struct node *node = buckets[i]; node != nullptr && !is_found; node = node->next)
             is_found = test(&node->entry, argument);
     unlock_books();
     return is_found;
@@ -144,7 +144,7 @@ bool books_remove_if(entry_test *test, const void *argument)
     bool has_removed = false;
     for (size_t i = 0; i < BUCKETS; i++) {
         struct node **link = &buckets[i];
-        while (*link != NULL) {
+        while (*link != nullptr) {
             if (test(&(*link)->entry, argument)) {
                 remove_at(link);
                 has_removed = true;

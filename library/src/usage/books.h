@@ -26,7 +26,7 @@ struct entry {
     int slot;
     enum counter counter;
     uint64_t bytes;
-    CUcontext context;   /* the context with which the object ends, or NULL */
+    CUcontext context;   /* the context with which the object ends, or nullptr */
     unsigned references; /* beyond the first */
     union {
         bool replaces_plain; /* managed memory that the program takes for plain memory */

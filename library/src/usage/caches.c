@@ -22,7 +22,7 @@ static struct cache *caches;
 /* Returns false in a forked child, which has its parent's list, and perhaps a locked mutex. */
 static bool lock_caches(void)
 {
-    return ledger_own_row() != NULL && pthread_mutex_lock(&mutex) == 0;
+    return ledger_own_row() != nullptr && pthread_mutex_lock(&mutex) == 0;
 }
 
 static void unlock_caches(void)
@@ -54,19 +54,19 @@ struct cache_size caches_size(CUdevice device, CUmemoryPool pool)
 static struct cache **link_to(CUmemoryPool pool, CUdevice device)
 {
     struct cache **link = &caches;
-    while (*link != NULL && ((*link)->pool != pool || (pool == GRAPH_CACHE && (*link)->device != device)))
+    while (*link != nullptr && ((*link)->pool != pool || (pool == GRAPH_CACHE && (*link)->device != device)))
         link = &(*link)->next;
     return link;
 }
 
-/* Returns NULL without memory. */
+/* Returns nullptr without memory. */
 static struct cache *find_or_add(CUmemoryPool pool, CUdevice device)
 {
     struct cache **link = link_to(pool, device);
-    if (*link != NULL)
+    if (*link != nullptr)
         return *link;
     *link = malloc(sizeof **link);
-    if (*link != NULL)
+    if (*link != nullptr)
         **link = (struct cache){.pool = pool, .device = device};
     return *link;
 }
@@ -93,7 +93,7 @@ void caches_remove_pool(CUmemoryPool pool)
         return;
     struct cache **link = link_to(pool, NO_DEVICE);
     struct cache *cache = *link;
-    if (cache != NULL) {
+    if (cache != nullptr) {
         set_counted(cache, cache->slot, 0);
         *link = cache->next;
         free(cache);
@@ -103,7 +103,7 @@ void caches_remove_pool(CUmemoryPool pool)
 
 static CUdevice device_with_default_pool(CUmemoryPool pool)
 {
-    CUmemoryPool default_pool = NULL;
+    CUmemoryPool default_pool = nullptr;
     for (CUdevice device = 0; cuda()->cuDeviceGetDefaultMemPool(&default_pool, device) == CUDA_SUCCESS; device++)
         if (default_pool == pool)
             return device;
@@ -127,7 +127,7 @@ CUdevice caches_device_of(CUmemoryPool pool)
     if (!lock_caches())
         return device_of_unknown(pool);
     const struct cache *cache = *link_to(pool, NO_DEVICE);
-    bool is_known = cache != NULL;
+    bool is_known = cache != nullptr;
     CUdevice device = is_known ? cache->device : NO_DEVICE;
     unlock_caches();
     return is_known ? device : device_of_unknown(pool);
@@ -138,7 +138,7 @@ void caches_count(const struct share *share, CUmemoryPool pool, uint64_t reserve
     if (!lock_caches())
         return;
     struct cache *cache = find_or_add(pool, share->device);
-    if (cache != NULL)
+    if (cache != nullptr)
         set_counted(cache, share->limits.slot, reserved_bytes);
     unlock_caches();
 }
@@ -149,7 +149,7 @@ bool caches_recount(const struct share *share)
     if (!lock_caches())
         return false;
     bool has_changed = false;
-    for (struct cache *cache = caches; cache != NULL; cache = cache->next) {
+    for (struct cache *cache = caches; cache != nullptr; cache = cache->next) {
         if (cache->device != share->device || cache->pool == GRAPH_CACHE)
             continue;
         uint64_t bytes = caches_reserved_bytes(cache->device, cache->pool);
@@ -164,7 +164,7 @@ void caches_forget_sizes(CUdevice device)
 {
     if (!lock_caches())
         return;
-    for (struct cache *cache = caches; cache != NULL; cache = cache->next)
+    for (struct cache *cache = caches; cache != nullptr; cache = cache->next)
         if (cache->device == device)
             set_counted(cache, cache->slot, 0);
     unlock_caches();
@@ -190,7 +190,7 @@ bool caches_trim(const struct share *share)
         return false;
     find_or_add(GRAPH_CACHE, share->device); /* It can fill unseen, through the allocations of a child graph. */
     bool has_shrunk = false;
-    for (struct cache *cache = caches; cache != NULL; cache = cache->next)
+    for (struct cache *cache = caches; cache != nullptr; cache = cache->next)
         if (cache->device == share->device && trim(cache, share->limits.slot))
             has_shrunk = true;
     unlock_caches();

@@ -10,7 +10,7 @@
 #include "system/sizes.h"
 
 /* The graphs of a device have a cache that is no pool. */
-#define GRAPH_CACHE ((CUmemoryPool)NULL)
+#define GRAPH_CACHE ((CUmemoryPool)nullptr)
 
 /* A pool grows by a multiple of this. */
 #define POOL_STEP_BYTES (32 * MIB)

@@ -24,11 +24,11 @@ static void add_graphics(nvmlDevice_t gpu, struct processes *processes)
 struct processes processes_list(const char *uuid)
 {
     const struct processes failed = {.has_failed = true};
-    nvmlDevice_t gpu = NULL;
+    nvmlDevice_t gpu = nullptr;
     if (driver_find_gpu(uuid, &gpu) != NVML_SUCCESS)
         return failed;
     struct processes processes = {.entries = malloc(sizeof(nvmlProcessInfo_v1_t) * 2 * MAX_PROCESSES), .count = MAX_PROCESSES};
-    if (processes.entries == NULL)
+    if (processes.entries == nullptr)
         return failed;
     if (nvml()->nvmlDeviceGetComputeRunningProcesses(gpu, &processes.count, processes.entries) != NVML_SUCCESS) {
         processes_free(processes);

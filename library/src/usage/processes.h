@@ -3,7 +3,6 @@
 
 #include "driver/nvml_types.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct processes {

@@ -49,5 +49,5 @@ install_packages bc bison flex gcc libc6-dev libelf-dev make xz-utils
 [ -d "$out/source" ] || fetch_source
 cmp -s {"$here","$out"}/config || build_kernel
 build_module
-gcc -std=gnu11 -O2 -Wall -Wextra -Werror -static -o "$out/allocate" "$here/allocate.c"
+gcc -std=gnu23 -O2 -Wall -Wextra -Werror -static -o "$out/allocate" "$here/allocate.c"
 echo "Linux $(make -s -C "$out/source" kernelversion) in $out"

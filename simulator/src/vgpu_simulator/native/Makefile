@@ -7,7 +7,8 @@ OUT ?= ../../../../build/native
 
 CC = gcc
 # CI sets WERROR=-Werror. A warning of another compiler must not stop a user.
-CFLAGS = -std=c11 -O2 -Wall -Wextra $(WERROR) -D_GNU_SOURCE
+# c2x is C23 by the name that GCC 12 knows too: simulator/Dockerfile compiles on Debian 12, for its older glibc.
+CFLAGS = -std=c2x -O2 -Wall -Wextra $(WERROR) -D_GNU_SOURCE
 SHARED = -shared -fPIC -fvisibility=hidden -pthread
 
 NVML = $(wildcard nvml/*.c) json/json.c json/json_text.c

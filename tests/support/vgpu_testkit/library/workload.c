@@ -18,7 +18,7 @@ enum { MAX_STREAMS = 64, LAUNCH_NS = 2000, ROUND_NS = 2 };
 
 #define CALL(name, ...) \
     do { \
-        static CUresult (*function_)(); \
+        static CUresult (*function_)(...); \
         function_ = function_ ?: dlsym(driver, #name); \
         CUresult result_ = function_(__VA_ARGS__); \
         if (result_ != CUDA_SUCCESS) { \

@@ -1,7 +1,5 @@
 """Runs CUDA programs side by side on simulated GPUs, in virtual time. The results are the same on a machine of any speed."""
 
-from __future__ import annotations
-
 import os
 import select
 import subprocess
@@ -77,7 +75,7 @@ def build_workload(folder: Path) -> Path:
     program = folder / "workload"
     native = REPOSITORY / "simulator/src/vgpu_simulator/native"
     subprocess.run(
-        ["gcc", "-std=gnu11", "-O1", f"-I{native}", "-o", program, Path(__file__).with_name("workload.c"), "-ldl"], check=True
+        ["gcc", "-std=gnu23", "-O1", f"-I{native}", "-o", program, Path(__file__).with_name("workload.c"), "-ldl"], check=True
     )
     return program
 

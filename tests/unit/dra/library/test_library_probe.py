@@ -1,7 +1,5 @@
 """A library is accepted for what it does in a child process. The defective ones are builds of the stand-in."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -15,7 +13,7 @@ OVER_LIMIT = "bytes > remaining(&slot, slot.total_memory)"
 # As upstream's library does, this calls what dlsym returns without a check.
 UNCHECKED = """
     void *dlopen(const char *, int), *dlsym(void *, const char *);
-    #define DRIVER(type, name, ...) ((type (*)())dlsym(dlopen("libcuda.so.1", 2), #name))(__VA_ARGS__)
+    #define DRIVER(type, name, ...) ((type (*)(...))dlsym(dlopen("libcuda.so.1", 2), #name))(__VA_ARGS__)
     char text[96] = "", *error = NULL;
 """
 

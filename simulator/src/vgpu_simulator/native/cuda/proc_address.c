@@ -6,7 +6,8 @@
 
 #include <string.h>
 
-#define ENTRY(base, version, suffix) CUresult base##suffix();
+/* Only the addresses are needed. Each has a name of its own here, because the declaration lacks the function's parameters. */
+#define ENTRY(base, version, suffix) void entry_##base##suffix(void) __asm__(#base #suffix);
 #include "entry_points.h"
 #undef ENTRY
 
@@ -15,7 +16,7 @@ static const struct entry {
     int version;
     void *function;
 } entries[] = {
-#define ENTRY(base, version, suffix) {#base, #suffix, version, base##suffix},
+#define ENTRY(base, version, suffix) {#base, #suffix, version, entry_##base##suffix},
 #include "entry_points.h"
     {0},
 };

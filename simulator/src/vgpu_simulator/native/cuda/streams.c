@@ -61,7 +61,8 @@ static struct device *device_of(CUstream stream)
 
 static struct queue **queue_place(CUstream stream)
 {
-    return resolve(stream)->is_non_blocking ? &stream->queue : &device_of(stream)->queue;
+    CUstream resolved = resolve(stream);
+    return resolved->is_non_blocking ? &resolved->queue : &device_of(stream)->queue;
 }
 
 struct queue *stream_queue(CUstream stream)

@@ -15,7 +15,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define CALL(name, ...) ((CUresult(*)())dlsym(cuda, #name))(__VA_ARGS__)
+#define CALL(name, first, ...) ((CUresult(*)(__typeof__(first), ...))dlsym(cuda, #name))(first __VA_OPT__(,) __VA_ARGS__)
 #define CHECK(name, ...) check(#name, CALL(name, __VA_ARGS__))
 
 enum { STEP_MIB = 256, MAX_STEPS = 1024 };

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define CALL(name, ...) ((nvmlReturn_t(*)())dlsym(nvml, #name))(__VA_ARGS__)
+#define CALL(name, first, ...) ((nvmlReturn_t(*)(__typeof__(first), ...))dlsym(nvml, #name))(first __VA_OPT__(,) __VA_ARGS__)
 #define SUCCEEDS(name, ...) (CALL(name, __VA_ARGS__) == NVML_SUCCESS)
 
 static void *nvml;
