@@ -3,7 +3,6 @@
 # where render.sh looks for it.
 set -euo pipefail
 
-# The newest version that Go 1.24 can build.
 version=v5.8.1
 
 fail() {

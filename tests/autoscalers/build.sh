@@ -9,7 +9,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=tests/support/go_build.sh
 . "$here/../support/go_build.sh"
 
-command -v go >/dev/null || fail "go is not on PATH; it builds Karpenter. Install Go 1.21 or newer (Debian 12's own is too old)"
+command -v go >/dev/null || fail "go is not on PATH; it builds Karpenter. Install Go 1.27 or newer (Debian 12's own is too old)"
 module=sigs.k8s.io/karpenter
 version=$(required go.mod "$module")
 wanted="Karpenter $version, $(go env GOVERSION)"

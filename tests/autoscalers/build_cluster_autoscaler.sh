@@ -34,7 +34,7 @@ remove_features() ( # FOLDER
   sed -i -e '/IsFakeCapacityBuffersPod/,+1d' -e /capacitybufferpodlister/d core/scaledown/actuation/drain.go
 )
 
-command -v go >/dev/null || fail "go is not on PATH; it builds Cluster Autoscaler. Install Go 1.21 or newer"
+command -v go >/dev/null || fail "go is not on PATH; it builds Cluster Autoscaler. Install Go 1.27 or newer"
 wanted="Cluster Autoscaler $version, $(go env GOVERSION), $(cat "$0" "$here/cluster-autoscaler.mod" | sha256sum | cut -c 1-12)"
 
 base=${XDG_CACHE_HOME:-${HOME:+$HOME/.cache}}

@@ -9,7 +9,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=tests/support/go_build.sh
 . "$here/../support/go_build.sh"
 
-command -v go >/dev/null || fail "go is not on PATH; it builds the descheduler. Install Go 1.21 or newer (Debian 12's own is too old)"
+command -v go >/dev/null || fail "go is not on PATH; it builds the descheduler. Install Go 1.27 or newer (Debian 12's own is too old)"
 module=sigs.k8s.io/descheduler
 version=$(required descheduler.mod "$module")
 wanted="descheduler $version, $(go env GOVERSION)"

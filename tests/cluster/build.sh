@@ -14,9 +14,9 @@ module_file() {
 }
 
 line=${K8S:-1.37}
-command -v go >/dev/null || fail "go is not on PATH; it builds Kubernetes. Install Go 1.21 or newer (Debian 12's own is too old)"
-[ "$(printf '%s\n' go1.21 "$(go env GOVERSION)" | sort -V | head -n 1)" = go1.21 ] ||
-  fail "$(go env GOVERSION) on PATH is too old to build Kubernetes: install Go 1.21 or newer"
+command -v go >/dev/null || fail "go is not on PATH; it builds Kubernetes. Install Go 1.27 or newer (Debian 12's own is too old)"
+[ "$(printf '%s\n' go1.27 "$(go env GOVERSION)" | sort -V | head -n 1)" = go1.27 ] ||
+  fail "$(go env GOVERSION) on PATH is too old to build Kubernetes: install Go 1.27 or newer"
 file=$(module_file "$line")
 [ -f "$here/$file" ] || fail "there is no module file for Kubernetes $line: ${here##*/}/$file (module_files.sh writes it)"
 version=$(required "$file" k8s.io/kubernetes)

@@ -1,6 +1,6 @@
 module cni
 
-go 1.24.2
+go 1.27.0
 
 tool (
 	github.com/containernetworking/plugins/plugins/ipam/host-local

@@ -34,7 +34,7 @@ kubernetes() { # LINE
   cat <<MOD
 module cluster
 
-$(grep -E '^go [0-9]' "$own")
+go 1.27.0
 
 $(grep -E '^godebug ' "$own")
 
@@ -51,12 +51,11 @@ $(sed -n "s|^\t\(k8s.io/[^ ]*\) => ./staging/.*|\t\1 => \1 v0${version#v1}|p" "$
 MOD
 }
 
-# Not v1.10: it wants a patch of Go newer than Kubernetes itself does.
 cni() {
   cat <<MOD
 module cni
 
-go 1.24.2
+go 1.27.0
 
 tool (
 $(printf '\tgithub.com/containernetworking/plugins/plugins/%s\n' main/bridge main/loopback ipam/host-local)

@@ -13,7 +13,7 @@ exec 9>"$cache/.build.lock"
 flock 9
 
 if ! "$cache/newest/usr/bin/containerd" --version 2>/dev/null | grep -qF " v$version "; then
-  command -v go >/dev/null || fail "go is not on PATH; it builds containerd. Install Go 1.21 or newer"
+  command -v go >/dev/null || fail "go is not on PATH; it builds containerd. Install Go 1.27 or newer"
   echo "building containerd $version, which takes about 3 minutes on two cores"
   work=$cache/.newest.new log=$cache/build-$version.log
   rm -rf "$work"

@@ -23,7 +23,7 @@ if ! cmp -s "$here/pinns.c" "$cache/pinns.c"; then
 fi
 
 if [ "$("$bin/crio" --version 2>/dev/null | sed -n 1p)" != "crio version $version" ]; then
-  command -v go >/dev/null || fail "go is not on PATH; it builds CRI-O. Install Go 1.21 or newer"
+  command -v go >/dev/null || fail "go is not on PATH; it builds CRI-O. Install Go 1.27 or newer"
   echo "building CRI-O $version, which takes about 3 minutes on two cores"
   log=$cache/build-$version.log
   # The compiler flags are those of tests/cluster/build.sh, so both builds share Go's cache. Without cgo, CRI-O has no seccomp.

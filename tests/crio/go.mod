@@ -1,6 +1,6 @@
 module crio
 
-go 1.26.3
+go 1.27.0
 
 tool github.com/cri-o/cri-o/cmd/crio
 

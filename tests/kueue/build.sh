@@ -14,7 +14,7 @@ build_with_config() { # FILE MODULE LDFLAGS
   cp -r --no-preserve=mode "$(go list -C "$here" -modfile="$1" -m -f '{{.Dir}}' "$2")/config" "$work/${2##*/}-config"
 }
 
-command -v go >/dev/null || fail "go is not on PATH; it builds Kueue. Install Go 1.21 or newer (Debian 12's own is too old)"
+command -v go >/dev/null || fail "go is not on PATH; it builds Kueue. Install Go 1.27 or newer (Debian 12's own is too old)"
 kueue=sigs.k8s.io/kueue kuberay=github.com/ray-project/kuberay/ray-operator
 version=$(required go.mod "$kueue")
 wanted="Kueue $version, KubeRay $(required kuberay.mod "$kuberay"), $(go env GOVERSION)"

@@ -3,7 +3,7 @@
 #
 # A whole scheduler takes minutes to build. So each allocator is compiled against the libraries that `make cluster` has left in
 # Go's cache, which takes seconds. The packages cel and resourceclaim come from that release too.
-# K8S=1.38 adds the allocator that 1.38.mod pins. It takes minutes at first, because it needs its own libraries and Go 1.27.
+# K8S=1.38 adds the allocator that 1.38.mod pins. It takes minutes at first, because it needs its own libraries.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 output=$here/../../build/schedulers
@@ -48,7 +48,7 @@ done <"$here/releases.sum"
 if [ "${K8S:-}" = 1.38 ]; then
   cp "$here/1.38.mod" go.mod
   cp "$here/1.38.sum" go.sum
-  export GOTOOLCHAIN=go1.27.3 GOGC=400
+  export GOGC=400
   build "$(go list -m -f '{{.Version}}' "$module")" since_1_38.go
 fi
 echo "$wanted" >"$output/BUILT"
