@@ -1,8 +1,8 @@
 # The images of the services and of kubectl vgpu. `make images` builds all of them; this builds one:
 #   docker build --target registry --tag vgpu-registry:dev .
 #
-# BASE_IMAGE must have Python 3.11 to 3.14 with pip, and glibc: NVML is loaded from the host's driver, which is built against glibc.
-ARG BASE_IMAGE=python:3.11-slim
+# BASE_IMAGE must have Python 3.14 with pip, and glibc: NVML is loaded from the host's driver, which is built against glibc.
+ARG BASE_IMAGE=python:3.14-slim
 
 FROM ${BASE_IMAGE} AS base
 

@@ -24,7 +24,6 @@ build/demo/.ready: $(addsuffix /requirements.lock,services services/dra-plugin t
 	@echo "Installing the demo's Python packages into $(@D)"
 	@"$(PYTHON)" -m venv --clear $(@D)
 	@$(@D)/bin/pip install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps $(^:%=-r %)
-	@# Relative paths, because Python 3.11 reads this file in the locale's encoding.
 	@cd $(@D)/lib/python3*/site-packages && printf '../../../../../%s/src\n' $(PACKAGES) >vgpu.pth
 	@touch $@
 
@@ -47,12 +46,12 @@ OTHER_SUITES := $(addprefix tests/,autoscalers benchmarks browser cluster contai
 test: has-compiler has-git $(READY) native  ## the tests that need no root, user namespaces or containerd, except those of test-faults and test-simulator (TESTS selects paths; WORKERS=4)
 	$(LOCAL_TESTS) $(or $(TESTS),$(addprefix --ignore ,$(FAULT_TESTS) $(SIMULATOR_TESTS) $(OTHER_SUITES)))
 
-playground: packages cluster $(READY) native containerd image-archives  ## a real Kubernetes with simulated GPUs, until Ctrl-C (root, Debian 12, Go; NODES=3 for more nodes)
+playground: packages cluster $(READY) native containerd image-archives  ## a real Kubernetes with simulated GPUs, until Ctrl-C (root, Debian 12, Go, micromamba; NODES=3 for more nodes)
 	PYTHONPATH=playground $(BIN)/python -m vgpu_playground $(NODES)
 
 # One file, because users have no Python environment for it. Python reads only Python from such a file.
 # It needs only a pip, so a release does not depend on the wheels of the development tools.
-plugin: $(DEMO_VENV)/.ready  ## kubectl vgpu as one file for your PATH, build/kubectl-vgpu (it needs Python 3.11 or newer)
+plugin: $(DEMO_VENV)/.ready  ## kubectl vgpu as one file for your PATH, build/kubectl-vgpu (it needs Python 3.14 or newer)
 	rm -rf build/plugin
 	$(DEMO_VENV)/bin/pip install --quiet --disable-pip-version-check --no-compile --require-hashes --target build/plugin \
 	  -r tools/kubectl-vgpu/requirements.lock
@@ -138,7 +137,7 @@ proto-check: $(READY)  ## fails when the generated messages are stale
 	$(BIN)/python shared/proto/generate.py --check
 
 COMPILE := uv pip compile --generate-hashes --no-annotate --no-header --no-emit-index-url --no-emit-find-links \
-  --universal --python-version 3.11 --quiet
+  --universal --python-version 3.14 --quiet
 # Omits the packages that an image's lower layers have, from the lock files in these folders.
 WITHOUT = $$(sed -n 's/^\([^ =]*\)==.*/--no-emit-package \1/p' $(1:%=%/requirements.lock))
 # The images get the versions that the tests ran with. A lock of dra-plugin's own has what the other services do not need.
@@ -148,7 +147,7 @@ lock:  ## regenerates the lock files from pyproject.toml (needs uv)
 	$(COMPILE) --group compiler -o library/requirements.lock
 	$(COMPILE) --group c-lint -o library/lint/requirements.lock
 	$(COMPILE) --group release -o deploy/requirements.lock
-	$(COMPILE) --group nvidia -c requirements.lock -o tests/nvidia/requirements.lock \
+	$(COMPILE) --group nvidia -o tests/nvidia/requirements.lock \
 	  --no-emit-package nvidia-cuda-crt --no-emit-package nvidia-nvvm  # ptxas runs without the rest of the compiler
 	$(COMPILE) --group services -c requirements.lock -o services/requirements.lock
 	$(COMPILE) --group kubectl -c requirements.lock -o tools/kubectl-vgpu/requirements.lock
@@ -260,7 +259,7 @@ guest-selinux:
 
 packages:  ## the Debian packages that a fresh Debian 12 lacks for the other targets (root)
 	bash -euc '. tests/support/packages.sh; require_debian; \
-	  install_packages ca-certificates curl gcc iproute2 jq libc6-dev openssl python3-venv'
+	  install_packages ca-certificates curl gcc iproute2 jq libc6-dev openssl'
 
 kustomize:  ## a kustomize binary into a cache folder, unless one is on PATH
 	bash deploy/install_kustomize.sh
@@ -303,7 +302,7 @@ autoscalers:  ## Karpenter and Cluster Autoscaler with their KWOK providers, and
 vm:  ## a Debian 13 guest with systemd, AppArmor, SELinux, runc and crun into a cache folder (root, Debian 12)
 	bash tests/vm/install.sh
 
-image-archives:  ## the images as archives in build/images, without Docker and Docker Hub (root, Debian 12)
+image-archives:  ## the images as archives in build/images, without Docker and Docker Hub (root, Debian 12, micromamba)
 	bash tests/images/build.sh
 
 ##@ Benchmarks
@@ -338,7 +337,7 @@ kill-table: $(READY)  ## kill -9 of each process, ten rounds of 30 pods each, as
 version:  ## copies vgpu_state.__version__ into the manifests and the chart
 	deploy/set_version.sh $(VERSION) deploy playground docker-compose.yml
 
-BASE_IMAGE ?= python:3.11-slim
+BASE_IMAGE ?= python:3.14-slim
 VERSION := $(shell sed -n 's/^__version__ = "\(.*\)"$$/\1/p' shared/state/src/vgpu_state/__init__.py)
 # Only the command line sets it: a variable in the environment must not cause a push.
 REGISTRY :=

@@ -5,8 +5,6 @@ It chooses by path, because a choice by imports would miss the tests that start 
 
 # ruff: noqa: T201
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ Our three processes are real, and share one core with a busy pod that requests t
 kubelet, the runtime and the API server are simulated. Needs root, and takes that core from the machine's other programs.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os
@@ -16,13 +14,10 @@ import time
 from collections.abc import Awaitable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 from vgpu_benchmark import samples, targets
 from vgpu_benchmark.node import BenchmarkNode
 from vgpu_simulator.node.daemons import DaemonFailed
-
-T = TypeVar("T")
 
 _NATIVE = Path(__file__).parents[1] / "build/native"
 _CGROUPS = Path("/sys/fs/cgroup")
@@ -75,7 +70,7 @@ async def _burst(node: BenchmarkNode, pods: int) -> tuple[list[float], int]:
     took_ms: list[float] = []
     turn = asyncio.Lock()
 
-    async def call(request: Awaitable[T]) -> T:
+    async def call[T](request: Awaitable[T]) -> T:
         async with turn:
             started_s = time.monotonic()
             try:

@@ -5,8 +5,6 @@ each start, and keep the fragmented heap. This runs on the builder's architectur
 the services' optimization level.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import py_compile
 import sys
@@ -14,7 +12,7 @@ import sysconfig
 from pathlib import Path
 
 # Large, and never imported by a service. They stay usable without byte code.
-_SKIPPED = {"distutils", "idlelib", "lib2to3", "pydoc_data", "site-packages", "test", "tkinter", "turtledemo"}
+_SKIPPED = {"idlelib", "pydoc_data", "site-packages", "test", "tkinter", "turtledemo"}
 
 
 def main(root: Path, output: Path) -> None:

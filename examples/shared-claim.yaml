@@ -31,7 +31,7 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
     - name: main
-      image: docker.io/library/python:3.11-slim
+      image: docker.io/library/python:3.14-slim
       # Allocates 12 GiB through the CUDA driver API, and waits.
       command:
         - python
@@ -61,7 +61,7 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
     - name: main
-      image: docker.io/library/python:3.11-slim
+      image: docker.io/library/python:3.14-slim
       # Allocates 1 GiB through the CUDA driver API, and waits.
       command:
         - python

@@ -30,7 +30,7 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
     - name: train
-      image: docker.io/library/python:3.11-slim
+      image: docker.io/library/python:3.14-slim
       # Allocates 30 GiB through the CUDA driver API, and waits.
       command:
         - python
@@ -49,7 +49,7 @@ spec:
           - name: gpu
             request: train
     - name: serve
-      image: docker.io/library/python:3.11-slim
+      image: docker.io/library/python:3.14-slim
       # Allocates 1 GiB through the CUDA driver API, and waits.
       command:
         - python

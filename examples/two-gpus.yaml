@@ -27,7 +27,7 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
     - name: main
-      image: docker.io/library/python:3.11-slim
+      image: docker.io/library/python:3.14-slim
       # Allocates 2 GiB on each GPU through the CUDA driver API, and waits.
       command:
         - python

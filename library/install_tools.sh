@@ -9,7 +9,7 @@ flock 9
 
 echo "Installing the tools of library/$lock into $folder"
 rm -rf "$folder.new"
-# Debian's Python has pip only in a virtual environment.
+# A distribution's Python may have pip only in a virtual environment.
 "$python" -m venv "$folder.new"
 "$folder.new/bin/pip" install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps \
   --target "$folder.new/tools" -r "$lock"

@@ -1,6 +1,6 @@
 # The image of components/simulated-gpus. `make images` builds it, or from the repository root:
 #   docker build --file simulator/Dockerfile --tag vgpu-simulator .
-ARG BASE_IMAGE=python:3.11-slim
+ARG BASE_IMAGE=python:3.14-slim
 # Not BASE_IMAGE: users' containers load these libraries, and a newer glibc here would require a newer one there.
 ARG COMPILER_IMAGE=debian:12-slim
 

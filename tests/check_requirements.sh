@@ -21,7 +21,10 @@ check_compiler() {
   case $glibc in
     "" | "glibc 2."[0-2][0-9] | "glibc 2.3"[0-3]) fail "glibc 2.34 or newer is required (found: ${glibc:-none}): $container" ;;
   esac
-  has gcc || missing gcc "gcc libc6-dev" "gcc glibc-static"
+  advice="install it with your package manager or conda, and put it first in PATH as gcc"
+  has gcc || fail "GCC 16 or newer is required (gcc is not found): $advice"
+  found=$(gcc -dumpversion)
+  [ "${found%%.*}" -ge 16 ] 2>/dev/null || fail "GCC 16 or newer is required (gcc is $found): $advice"
   [ -f "$(gcc -print-file-name=libc.a)" ] || missing "The static C library" libc6-dev glibc-static
 }
 
@@ -51,11 +54,11 @@ check_git() {
 
 check_python() { # PROGRAM
   advice="install one with your package manager, conda or uv, and add PYTHON=/path/to/python to the make command"
-  has "$1" || fail "Python 3.11 or newer is required ($1 is not found): $advice"
+  has "$1" || fail "Python 3.14 or newer is required ($1 is not found): $advice"
   found=$("$1" -c '
 import sys
 version = "%d.%d" % sys.version_info[:2]
-if sys.version_info < (3, 11):
+if sys.version_info < (3, 14):
     print("old " + version)
 else:
     from importlib.util import find_spec
@@ -63,8 +66,8 @@ else:
   case $found in
     ok) ;;
     no-venv*) missing "Python's venv module" "python${found#* }-venv" "python${found#* }-libs" ;;
-    old*) fail "Python 3.11 or newer is required ($1 is ${found#* }): $advice" ;;
-    *) fail "Python 3.11 or newer is required ($1 does not start): $advice" ;;
+    old*) fail "Python 3.14 or newer is required ($1 is ${found#* }): $advice" ;;
+    *) fail "Python 3.14 or newer is required ($1 does not start): $advice" ;;
   esac
 }
 

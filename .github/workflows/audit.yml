@@ -17,7 +17,7 @@ jobs:
       # The version of the images, because a lock file has some packages only for certain versions.
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: pip install pip-audit==2.10.1
       - name: Audit each lock file
         run: |

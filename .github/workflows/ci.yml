@@ -30,7 +30,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container: &debian
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       # The nested runtimes keep their overlay file systems in these volumes, because overlays cannot be stacked.
       options: --privileged --init --cgroupns=host --volume /tmp --volume /github/home/.cache
     steps: &run-steps
@@ -42,6 +42,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - run: .ci/install-toolchain
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # The built programs. NVIDIA's files are proprietary, and Docker's data is large.
       - uses: actions/cache@v4

@@ -17,7 +17,7 @@ spec:
       tolerations: [{key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}]
       containers:
         - name: main
-          image: docker.io/library/python:3.11-slim
+          image: docker.io/library/python:3.14-slim
           command: [sleep, infinity]
           # With no layer on the GPU, llama.cpp and Ollama still need more than 512Mi.
           resources: {limits: {manager.nvidia.com/memory: 1Gi, manager.nvidia.com/max-memory: 6Gi}}
@@ -38,7 +38,7 @@ spec:
       tolerations: [{key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}]
       containers:
         - name: main
-          image: docker.io/library/python:3.11-slim
+          image: docker.io/library/python:3.14-slim
           command: [sleep, infinity]
           resources: {limits: {manager.nvidia.com/memory: 512Mi, manager.nvidia.com/max-memory: 6Gi}}
 ---
@@ -58,6 +58,6 @@ spec:
       tolerations: [{key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}]
       containers:
         - name: main
-          image: docker.io/library/python:3.11-slim
+          image: docker.io/library/python:3.14-slim
           command: [sleep, infinity]
           resources: {limits: {manager.nvidia.com/memory: 1Gi}}

@@ -22,7 +22,7 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
     - name: main
-      image: docker.io/library/python:3.11-slim
+      image: docker.io/library/python:3.14-slim
       command: [python, -c, "import signal; signal.pause()"]
       resources:
         requests: {cpu: 10m}  # without any request, the Vertical Pod Autoscaler drops the claims

@@ -1,7 +1,5 @@
 """`make one-node` and `make release` name a missing tool before they build anything."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path
@@ -43,14 +41,14 @@ def errors(folder: Path, target: str, changed: dict[str, str | None]) -> str:
         ({"docker": '[ "$1" != buildx ] && echo 29.1.3'}, "Docker's buildx is required"),
         ({"helm": None}, "Helm 3.14 or newer is required"),
         ({"helm": "echo v3.13.3+gc8b9489"}, "Helm 3.14 or newer is required"),
-        ({"helm": "echo v3.20.0+gb2e4314"}, "Python 3.11 or newer is required"),
-        ({}, "Python 3.11 or newer is required"),
+        ({"helm": "echo v3.20.0+gb2e4314"}, "Python 3.14 or newer is required"),
+        ({}, "Python 3.14 or newer is required"),
     ],
 )
 def test_missing_tool_stops_the_build_at_once(tmp_path: Path, target: str, changed: dict[str, str | None], message: str) -> None:
     assert message in errors(tmp_path, target, changed)
 
 
-@pytest.mark.parametrize(("target", "message"), [("one-node", "Python 3.11"), ("release", "neither kubectl nor kustomize")])
+@pytest.mark.parametrize(("target", "message"), [("one-node", "Python 3.14"), ("release", "neither kubectl nor kustomize")])
 def test_only_a_release_needs_kubectl(tmp_path: Path, target: str, message: str) -> None:
     assert message in errors(tmp_path, target, {"kubectl": None})

@@ -28,6 +28,7 @@ class Checkout:
         shutil.copytree(ROOT / ".ci", self.root / ".ci")
         (self.root / "tests/support").mkdir(parents=True)
         shutil.copy(ROOT / "tests/support/packages.sh", self.root / "tests/support")
+        shutil.copy(ROOT / ".python-version", self.root)
         (self.root / ".gitignore").write_text("/build/\n")
         for suite in ("browser", "containerd", "images", "cluster"):
             (self.root / "tests" / suite).mkdir(parents=True)

@@ -1,7 +1,5 @@
 """The manual agrees with the code: references are complete, links resolve, and its commands are tested."""
 
-from __future__ import annotations
-
 import ast
 import importlib.util
 import os
@@ -312,5 +310,5 @@ def test_images_of_examples_name_their_registry() -> None:
     manifests = [path.read_text() for folder in ("examples", "recipes") for path in (ROOT / folder).rglob("*.yaml")]
     images = {image for text in (*manifests, *DOCUMENTS.values()) for image in re.findall(r"(?m)^[ -]+image: (\w\S+)", text)}
 
-    assert "docker.io/library/python:3.11-slim" in images
+    assert "docker.io/library/python:3.14-slim" in images
     assert {image for image in images if not re.match(r"[\w-]+\.[\w.:-]+/", image)} == set()

@@ -1,7 +1,5 @@
 """The versions that the manual calls tested are those that the build files pin."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 
@@ -47,7 +45,7 @@ def test_tested_containerd_releases_are_installed() -> None:
 
 
 def test_tested_helm_and_kustomize_are_installed() -> None:
-    assert _tested(r"Python 3\.11,") == _found(r"(?m)^(?:  \d\) )?version=v?(\S+)", "deploy/install_*.sh")
+    assert _tested(r"Python 3\.14,") == _found(r"(?m)^(?:  \d\) )?version=v?(\S+)", "deploy/install_*.sh")
 
 
 def test_tested_cri_o_release_is_built() -> None:

@@ -20,7 +20,7 @@ spec:
       tolerations: [{key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}]
       containers:
         - name: main
-          image: docker.io/library/python:3.11-slim
+          image: docker.io/library/python:3.14-slim
           command: [sleep, infinity]
           resources:
             limits: {nvidia.com/gpu: 1}

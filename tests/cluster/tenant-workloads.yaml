@@ -13,7 +13,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: main
-          image: docker.io/library/python:3.11-slim
+          image: docker.io/library/python:3.14-slim
           command: [sleep, infinity]
           resources:
             limits: {nvidia.com/gpu: 1}
@@ -32,7 +32,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: main
-          image: docker.io/library/python:3.11-slim
+          image: docker.io/library/python:3.14-slim
           command: [sleep, infinity]
           resources:
             limits: {nvidia.com/gpu: 1, manager.nvidia.com/memory: 20Gi}
@@ -51,7 +51,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: main
-          image: docker.io/library/python:3.11-slim
+          image: docker.io/library/python:3.14-slim
           command: [sleep, infinity]
           resources:
             limits: {nvidia.com/memory: 8Gi}

@@ -1,7 +1,5 @@
 """The main job with every component that can be combined, installed by the chart, and with another webhook after ours."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess
@@ -28,7 +26,7 @@ from vgpu_testkit.logs.watched import assert_clean_logs
 from vgpu_testkit.nvidia import parts
 
 ROOT = Path(__file__).parents[2]
-PYTHON = "docker.io/library/python:3.11-slim"
+PYTHON = "docker.io/library/python:3.14-slim"
 STARTUP_TAINT = "startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager"
 # A new component is installed here unless it is added to this list.
 LEFT_OUT = {

@@ -1,7 +1,5 @@
 """Optional components, applied to a running installation as a user's overlay names them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path
@@ -78,7 +76,7 @@ signal.pause()
 @pytest.mark.parametrize("components", [_MONITOR], indirect=True)
 def test_memory_beside_the_gpu_is_read_inside_the_container_where_the_user_wants_it(namespace: Namespace) -> None:
     document = pod(namespace.template(_SMALL))
-    document["spec"]["containers"][0] |= {"image": "python:3.11-slim", "command": ["python", "-c", MANAGED]}
+    document["spec"]["containers"][0] |= {"image": "python:3.14-slim", "command": ["python", "-c", MANAGED]}
 
     name = namespace.run(document)
 

@@ -1,7 +1,5 @@
 """Time-slicing and MPS by a claim's configuration, from the pod's start until the GPUs have their defaults again."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path
@@ -45,7 +43,7 @@ def test_settings_hold_while_the_pod_runs_and_are_undone_with_it(vgpu: VgpuClust
     ]
     document = pod(used, *boxes)
     for container in document["spec"]["containers"]:
-        container["image"] = "docker.io/library/python:3.11-slim"
+        container["image"] = "docker.io/library/python:3.14-slim"
     name = namespace.create(document)
     namespace.wait_running(name)
 

@@ -1,7 +1,5 @@
 """The output of `make release` or `make one-node` is enough to verify, load and install the release."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -71,15 +69,14 @@ def registry(cross: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
 @pytest.fixture(scope="module")
 def base_image(docker: Callable[..., str], registry: None, cross: Path) -> str:
-    """Debian's Python for both architectures, in place of Docker Hub's."""
+    """conda-forge's Python for both architectures, in place of Docker Hub's."""
     image = f"{HOST}/python"
-    docker("tag", "python:3.11-slim", f"{image}:amd64")
-    if not docker("images", "--quiet", f"{image}:arm64"):
-        docker("import", "--platform", "linux/arm64", str(cross / "arm64.tar"), f"{image}:arm64")
+    docker("tag", "python:3.14-slim", f"{image}:amd64")
+    docker("import", "--platform", "linux/arm64", str(cross / "arm64.tar"), f"{image}:arm64")
     for architecture in ("amd64", "arm64"):
         docker("push", f"{image}:{architecture}")
-    docker("buildx", "imagetools", "create", "--tag", f"{image}:3.11", f"{image}:amd64", f"{image}:arm64")
-    return f"{image}:3.11"
+    docker("buildx", "imagetools", "create", "--tag", f"{image}:3.14", f"{image}:amd64", f"{image}:arm64")
+    return f"{image}:3.14"
 
 
 @pytest.fixture(scope="module")
@@ -130,7 +127,7 @@ def test_one_node_gets_one_archive_with_exactly_our_images_of_the_chart(tmp_path
 MACHINES = """
 import importlib, pathlib, sys
 importlib.import_module(sys.argv[1])
-files = [pathlib.Path("/usr/bin/python3"), *pathlib.Path("/opt").rglob("*.so*")]
+files = [pathlib.Path("/usr/local/bin/python3"), *pathlib.Path("/opt").rglob("*.so*")]
 print({path.read_bytes()[18] for path in files if path.is_file() and path.name != "ld.so.preload"})
 """
 
@@ -145,8 +142,9 @@ def test_arm64_image_loads_its_program_under_emulation(
     """One image for each set of dependencies. 183 is EM_AARCH64."""
     emulated = ("--volume", f"{cross}/usr/bin/qemu-aarch64-static:/qemu:ro", "--entrypoint", "/qemu", "--user", "0")
     pulled = ("--pull", "always", "--platform", "linux/arm64", IMAGE[name])
+    command = ("/usr/local/bin/python3", "-c", MACHINES, module)
 
-    assert docker("run", "--rm", "--network", "none", *emulated, *pulled, "/usr/bin/python3", "-c", MACHINES, module) == "{183}\n"
+    assert docker("run", "--rm", "--network", "none", *emulated, *pulled, *command) == "{183}\n"
 
 
 def test_published_chart_names_the_published_images(release: Path) -> None:

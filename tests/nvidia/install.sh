@@ -53,13 +53,12 @@ install_platforms() {
   echo "Drivers 470, 595 and 550 for arm64, and glibc 2.17 in $cache"
 }
 
-# With Debian's Python, as in the tests' image python:3.11-slim: a pod mounts these packages. A virtual environment cannot be
+# With the version of Python in the tests' image python:3.14-slim: a pod mounts these packages. A virtual environment cannot be
 # renamed, so the copy of the lock marks it as complete.
 install_wheels() {
   local venv=$cache/venv
   ! cmp -s "$lock" "$venv/requirements.lock" || return 0
-  install_packages python3-venv
-  quietly "cannot create $venv" /usr/bin/python3 -m venv --clear "$venv"
+  quietly "cannot create $venv" "python$(cat "$here/../../.python-version")" -m venv --clear "$venv"
   "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps -r "$lock"
   cp "$lock" "$venv/requirements.lock"
 }

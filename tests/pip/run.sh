@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the work tree with pip in each documented way, and runs vgpu-demo without root and without the sources.
-# Usage: run.sh [PYTHON]. Root runs it as nobody, with the system's Python.
+# Usage: run.sh [PYTHON]. Root runs it as nobody, who must be able to run that Python.
 set -euo pipefail
 
 fail() {

@@ -43,7 +43,7 @@ if [ "$(id -u)" = 0 ]; then
 fi
 
 restricted() { # docker|ubuntu COMMAND...
-  "${as_user[@]}" env -u DEMO_RUNTIME -u MAKEFLAGS -u MAKELEVEL HOME="$home" TMPDIR="$home/tmp" PATH=/usr/bin:/bin \
+  "${as_user[@]}" env -u DEMO_RUNTIME -u MAKEFLAGS -u MAKELEVEL HOME="$home" TMPDIR="$home/tmp" PATH="$(dirname "$(command -v gcc)"):/usr/bin:/bin" \
     PYTHON="$scratch/python/bin/python" "$scratch/python/bin/python" tests/support/vgpu_testkit/host/denied_calls.py "$@"
 }
 

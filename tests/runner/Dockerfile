@@ -1,4 +1,4 @@
-# Stands for golang:1.26-bookworm where there is no Docker Hub. It has the same packages, and run.sh mounts Go and micromamba.
+# Stands for golang:1.27-bookworm where there is no Docker Hub. It has the same packages, and run.sh mounts Go and micromamba.
 FROM debian:12-slim
 RUN apt-get update -qq \
  && apt-get install -y -qq --no-install-recommends '?priority(required)' \

@@ -3,6 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
+.ci/install-toolchain
 .ci/run --set-up containerd
 .venv/bin/python -m pytest -m "containerd and not crio" -k "not newest and not 1.7" \
   tests/containerd/test_device_rules.py \

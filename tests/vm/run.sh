@@ -21,7 +21,7 @@ slowdown=${VM_SLOWDOWN:-10}
 python_files() {
   "$python" -c 'import glob, os, sys, sysconfig
 programs = glob.glob(os.path.dirname(sys._base_executable) + "/python3*")
-libraries = glob.glob(sysconfig.get_config_var("LIBDIR") + "/libpython3*.so*")
+libraries = glob.glob(sysconfig.get_config_var("LIBDIR") + "/libpython3*.so*") + glob.glob(sys.base_prefix + "/lib/*.so*")
 print(*programs, *libraries, sysconfig.get_path("stdlib"), sep="\n")'
 }
 

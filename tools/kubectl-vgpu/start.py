@@ -22,22 +22,22 @@ def preferred_minors(program: str) -> "list[int]":
     with contextlib.suppress(OSError, zipfile.BadZipFile), zipfile.ZipFile(program) as archive:
         built = re.search(r"\.cpython-3(\d+)", " ".join(archive.namelist()))
         if built:  # RHEL 8's Python 3.6 has no assignment expressions
-            return [int(built[1]), *range(11, 30)]
-    return list(range(11, 30))
+            return [int(built[1]), *range(14, 30)]
+    return list(range(14, 30))
 
 
 if sys.platform in ("win32", "cygwin", "msys"):  # as in vgpu_kubectl.app, which an older Python cannot import
     sys.exit("kubectl vgpu: Windows is not supported; install kubectl and this plugin in WSL: docs/use/kubectl-vgpu.md")
-if sys.version_info < (3, 11):  # noqa: UP036 - this file is for older ones too
-    # Ubuntu 22.04 and RHEL 9 install a newer Python beside their python3. The variable ends a loop of mislabelled programs.
+if sys.version_info < (3, 14):
+    # Many systems have a newer Python beside their python3. The variable ends a loop of mislabelled programs.
     newer = next(filter(None, (shutil.which(f"python3.{minor}") for minor in preferred_minors(sys.path[0]))), None)
     if newer and not os.environ.get(RESTARTED):
         os.environ[RESTARTED] = "1"
         with contextlib.suppress(OSError):
             os.execv(newer, [newer, sys.path[0], *sys.argv[1:]])
     sys.exit(
-        f"kubectl vgpu needs Python 3.11 or newer, but {sys.executable} is {sys.version.split()[0]}; install python3.11 or a "
-        f"later one on your PATH, beside it, or run: /path/to/python3.11 {sys.path[0]}"
+        f"kubectl vgpu needs Python 3.14 or newer, but {sys.executable} is {sys.version.split()[0]}; install python3.14 or a "
+        f"later one on your PATH, beside it, or run: /path/to/python3.14 {sys.path[0]}"
     )
 os.environ.pop(RESTARTED, None)
 

@@ -1,7 +1,5 @@
 """On CRI-O a container can run its start hook only after dra-plugin has validated its start."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest
@@ -31,7 +29,7 @@ def passes(node: DraBench, container: Container = TRAIN) -> bool:
     (hook,) = (source for destination, source in node.mounts_of(container).items() if destination.startswith("/.vgpu"))
     try:
         return subprocess.run([hook], env={}, check=False).returncode == 0
-    except (PermissionError, FileNotFoundError):
+    except PermissionError, FileNotFoundError:
         return False
 
 

@@ -1,14 +1,11 @@
 """The services of a node are replaced by those of the next pod, again and again, while claims and containers use them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
@@ -22,7 +19,6 @@ from vgpu_testkit.faults import trees
 from vgpu_testkit.statemachine.light_node import LightNode
 from vgpu_testkit.statemachine.light_runtime import LightContainer
 
-_T = TypeVar("_T")
 _Rejections = list[CallFailed | KubeletRefusal]
 _ROLLS = 8
 _LASTING = half_a_gpu()
@@ -145,7 +141,7 @@ async def _come_and_go(bench: DraBench, manifest: Manifest, over: asyncio.Event,
     return turns
 
 
-async def _persistently(ask: Callable[[], Awaitable[_T]], failed: _Rejections) -> _T:
+async def _persistently[T](ask: Callable[[], Awaitable[T]], failed: _Rejections) -> T:
     """The answer that kubelet gets in the end, after as many tries as it needs. `failed` gets the others."""
     while True:
         try:

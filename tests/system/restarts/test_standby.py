@@ -1,7 +1,5 @@
 """A second instance is Ready only if the node would be no worse after its takeover. A rolling update waits for that."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Callable, Iterator
@@ -64,7 +62,7 @@ async def until_unready(standby: ForkedDaemon, reason: str) -> None:
         assert not standby.has_ended, standby.log_tail()
         try:
             status, text = await read_page(waiting_socket(standby.debug_socket, standby.pid), "/readyz")
-        except (OSError, aiohttp.ClientError):
+        except OSError, aiohttp.ClientError:
             return False
         assert status == 503
         return reason in text and any(reason in logged for logged in logged_reasons(standby))

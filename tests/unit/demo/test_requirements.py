@@ -1,7 +1,5 @@
 """`make demo` and `make test` name a missing requirement in their first line."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
@@ -14,6 +12,8 @@ from vgpu_simulator import scratch
 
 ROOT = Path(__file__).parents[3]
 CONTAINER = "run this in a container or virtual machine with Debian 12, Ubuntu 22.04, RHEL 9 or newer"
+GCC = "install it with your package manager or conda, and put it first in PATH as gcc"
+GCC_WITHOUT_STATIC_LIBC = 'if [ "$1" = -dumpversion ]; then echo 16; else echo libc.a; fi'
 PYTHON = "install one with your package manager, conda or uv, and add PYTHON=/path/to/python to the make command"
 
 
@@ -72,20 +72,21 @@ def test_outdated_environment_is_replaced_not_updated(tmp_path: Path, target: st
         ({"uname": "echo Darwin"}, f"Linux is required: {CONTAINER}"),
         ({"getconf": "echo glibc 2.31"}, f"glibc 2.34 or newer is required (found: glibc 2.31): {CONTAINER}"),
         ({"getconf": "exit 1"}, f"glibc 2.34 or newer is required (found: none): {CONTAINER}"),
-        ({"gcc": None}, f"gcc is required: {packages('gcc libc6-dev', 'gcc glibc-static')}"),
-        ({"gcc": "echo libc.a"}, f"The static C library is required: {packages('libc6-dev', 'glibc-static')}"),
-        ({}, f"Python 3.11 or newer is required (python3 is not found): {PYTHON}"),
-        ({"python3": "exit 127"}, f"Python 3.11 or newer is required (python3 does not start): {PYTHON}"),
+        ({"gcc": None}, f"GCC 16 or newer is required (gcc is not found): {GCC}"),
+        ({"gcc": "echo 15.3.0"}, f"GCC 16 or newer is required (gcc is 15.3.0): {GCC}"),
+        ({"gcc": GCC_WITHOUT_STATIC_LIBC}, f"The static C library is required: {packages('libc6-dev', 'glibc-static')}"),
+        ({}, f"Python 3.14 or newer is required (python3 is not found): {PYTHON}"),
+        ({"python3": "exit 127"}, f"Python 3.14 or newer is required (python3 does not start): {PYTHON}"),
         (
-            {"python3": python_after("sys.version_info = (3, 10, 12)")},
-            f"Python 3.11 or newer is required (python3 is 3.10): {PYTHON}",
+            {"python3": python_after("sys.version_info = (3, 13, 9)")},
+            f"Python 3.14 or newer is required (python3 is 3.13): {PYTHON}",
         ),
         (
-            {"python3": python_after("sys.version_info = (3, 12, 3); sys.modules['ensurepip'] = None")},
-            f"Python's venv module is required: {packages('python3.12-venv', 'python3.12-libs')}",
+            {"python3": python_after("sys.version_info = (3, 14, 3); sys.modules['ensurepip'] = None")},
+            f"Python's venv module is required: {packages('python3.14-venv', 'python3.14-libs')}",
         ),
     ],
-    ids=["macOS", "old glibc", "musl", "gcc", "static libc", "no Python", "broken Python", "old Python", "venv"],
+    ids=["macOS", "old glibc", "musl", "no gcc", "old gcc", "static libc", "no Python", "broken Python", "old Python", "venv"],
 )
 def test_missing_requirement_is_the_first_line(tmp_path: Path, target: str, programs: dict, message: str) -> None:
     subprocess.run(["git", "init", "--quiet", tmp_path], check=True)
@@ -99,7 +100,7 @@ def test_only_the_tests_need_git(tmp_path: Path) -> None:
 
     assert first_line(tmp_path / "test", "test", {"git": None}) == f"git is required: {packages('git', 'git')}"
     assert first_line(tmp_path / "archive", "test", {}).startswith("A Git checkout that you own is required")
-    assert first_line(tmp_path / "demo", "demo", {"git": None}).startswith("Python 3.11 or newer is required")
+    assert first_line(tmp_path / "demo", "demo", {"git": None}).startswith("Python 3.14 or newer is required")
 
 
 def test_shallow_clone_is_named(tmp_path: Path) -> None:

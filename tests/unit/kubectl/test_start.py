@@ -1,7 +1,5 @@
 """The one file that users install: it starts fast, also for users without a home."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import subprocess
@@ -88,9 +86,9 @@ def test_concurrent_first_starts_all_run_unpacked(program: Path, tmp_path: Path)
     assert source.startswith(f"{tmp_path}/.cache/kubectl-vgpu/")
 
 
-_AS_PYTHON_3_10 = """
+_AS_PYTHON_3_13 = """
 import runpy, sys
-sys.version_info, sys.version = (3, 10, 12), "3.10.12 (main)"
+sys.version_info, sys.version = (3, 13, 9), "3.13.9 (main)"
 del sys.argv[0]
 runpy.run_path(sys.argv[0], run_name="__main__")
 """
@@ -98,31 +96,31 @@ runpy.run_path(sys.argv[0], run_name="__main__")
 
 def _start_on_old_python(program: Path, folder: Path, *also_old: str) -> subprocess.CompletedProcess[str]:
     for name in ("python3", *also_old):
-        (folder / name).write_text(python_header() + _AS_PYTHON_3_10)
+        (folder / name).write_text(python_header() + _AS_PYTHON_3_13)
         (folder / name).chmod(0o755)
     command = [folder / "python3", program, "why", "--help"]
     return subprocess.run(command, env={"HOME": str(folder), "PATH": str(folder)}, capture_output=True, text=True, check=False)
 
 
 def test_newer_python_beside_an_old_python3_is_used_and_preferably_that_of_the_build(program: Path, tmp_path: Path) -> None:
-    (tmp_path / "packages/cel.cpython-312-x86_64-linux-gnu.so").touch()
+    (tmp_path / "packages/cel.cpython-315-x86_64-linux-gnu.so").touch()
     zipapp.create_archive(tmp_path / "packages", program)
-    (tmp_path / "python3.12").write_text(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} "$@"\n')
-    (tmp_path / "python3.12").chmod(0o755)
+    (tmp_path / "python3.15").write_text(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} "$@"\n')
+    (tmp_path / "python3.15").chmod(0o755)
 
-    done = _start_on_old_python(program, tmp_path, "python3.11")
+    done = _start_on_old_python(program, tmp_path, "python3.14")
 
     assert (done.returncode, done.stdout.startswith("usage: kubectl vgpu why")) == (0, True)
 
 
-@pytest.mark.parametrize("mislabelled", [(), ("python3.11",)])
+@pytest.mark.parametrize("mislabelled", [(), ("python3.14",)])
 def test_old_python_alone_gets_the_remedy(program: Path, tmp_path: Path, mislabelled: tuple[str, ...]) -> None:
     done = _start_on_old_python(program, tmp_path, *mislabelled)
 
     assert done.returncode == 1
     assert done.stderr == (
-        f"kubectl vgpu needs Python 3.11 or newer, but {sys.executable} is 3.10.12; install python3.11 or a later one on your "
-        f"PATH, beside it, or run: /path/to/python3.11 {program}\n"
+        f"kubectl vgpu needs Python 3.14 or newer, but {sys.executable} is 3.13.9; install python3.14 or a later one on your "
+        f"PATH, beside it, or run: /path/to/python3.14 {program}\n"
     )
 
 

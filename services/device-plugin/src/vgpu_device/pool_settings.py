@@ -1,7 +1,5 @@
 """The settings in effect on a node with named configurations, and the Event about one that is rejected."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import secrets
@@ -77,7 +75,7 @@ class PoolSettings:
             self.settings, self.warnings = parsed.settings, parsed.warnings
             self._on_change()
 
-    async def _labels(self, label: str) -> AsyncGenerator[str | VgpuError, None]:
+    async def _labels(self, label: str) -> AsyncGenerator[str | VgpuError]:
         # Imported late, because the client doubles the memory of the process, and on a thread, because kubelet may be waiting.
         await asyncio.to_thread(importlib.import_module, "vgpu_kube.pools.label_watch")
         from vgpu_kube.connection import KubeApi, connect

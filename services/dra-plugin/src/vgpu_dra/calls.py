@@ -1,10 +1,7 @@
 """Instruments the calls from kubelet, nri-plugin and registry: each is timed, counted, logged once and kept for /debug/calls."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import TypeVar
 
 import structlog
 
@@ -15,7 +12,6 @@ from vgpu_dra.metrics import Metrics
 from vgpu_state.errors import VgpuError
 
 _log = structlog.get_logger()
-_T = TypeVar("_T")
 _KEPT = 200
 
 
@@ -32,14 +28,14 @@ class Calls:
         """The last 200 calls, the newest last. At most 20 of them are about one container."""
         return self._recent.entries()
 
-    async def run(
+    async def run[T](
         self,
         operation: str,
         about: Mapping[str, object],
-        work: Callable[[], Awaitable[_T]],
+        work: Callable[[], Awaitable[T]],
         *,
-        found: Callable[[_T], Mapping[str, object]] = lambda _: {},
-    ) -> _T:
+        found: Callable[[T], Mapping[str, object]] = lambda _: {},
+    ) -> T:
         """Awaits `work` and returns its result.
 
         The log line has the fields in `about`, which `work` may still extend, and those that `found` extracts from the result.
@@ -63,16 +59,16 @@ class Calls:
         self._recent.add({"operation": operation, **done, "outcome": outcome})
         return result
 
-    async def run_on_worker(  # noqa: PLR0913 - the last three are keyword-only
+    async def run_on_worker[T](  # noqa: PLR0913 - the last three are keyword-only
         self,
         operation: str,
         about: Mapping[str, object],
-        work: Callable[[], _T],
+        work: Callable[[], T],
         *,
         queues: Iterable[str],
         lane: Lane,
-        found: Callable[[_T], Mapping[str, object]],
-    ) -> _T:
+        found: Callable[[T], Mapping[str, object]],
+    ) -> T:
         """Like `run`, for work that blocks. `queues` and `lane` as for `Workers.run`."""
         return await self.run(operation, about, lambda: self.workers.run(work, queues=queues, lane=lane), found=found)
 

@@ -1,12 +1,9 @@
 """The metrics of dra-plugin."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from itertools import product
 from pathlib import Path
-from typing import TypeVar
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Metric
 from prometheus_client.registry import Collector
@@ -18,8 +15,6 @@ from vgpu_gpus.health.taints import TaintEffect, Taints
 from vgpu_gpus.setup.file import StatusFile
 from vgpu_state import driver
 from vgpu_state.claims import EagerReason
-
-_Labels = TypeVar("_Labels", bound=str | tuple[str, ...])
 
 _SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 45)
 
@@ -249,7 +244,7 @@ class Metrics:
 class _ByLabel(Collector):
     """Exports a gauge with exactly the samples that `values` returns at each scrape. A key is one label, or a tuple of all."""
 
-    def __init__(self, gauge: Gauge, values: Callable[[], Mapping[_Labels, float]]) -> None:
+    def __init__[Labels: str | tuple[str, ...]](self, gauge: Gauge, values: Callable[[], Mapping[Labels, float]]) -> None:
         self._gauge = gauge
         self._values = values
 

@@ -1,12 +1,9 @@
 """The gRPC service vgpu.gpusetup.v1. An operation runs to completion even if its caller disconnects."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import asdict
 from functools import partial
-from typing import TypeVar
 
 import structlog
 
@@ -17,7 +14,6 @@ from vgpu_state import ids
 from vgpu_state.errors import VgpuError
 
 _log = structlog.get_logger()
-_T = TypeVar("_T")
 
 
 class SetupService(messages.GpuSetupBase):
@@ -49,7 +45,7 @@ class SetupService(messages.GpuSetupBase):
     async def list_claims(self, list_claims_request: messages.ListClaimsRequest) -> messages.ListClaimsResponse:
         return messages.ListClaimsResponse(claim_uids=sorted(self._operations.claims()))
 
-    async def _run(self, operation: str, work: Callable[[], _T], claim: str, gpu: str | None, **keys: object) -> _T:
+    async def _run[T](self, operation: str, work: Callable[[], T], claim: str, gpu: str | None, **keys: object) -> T:
         began_s = time.monotonic()
         log = _log.bind(operation=operation, claim_uid=claim, gpu=gpu, **keys)
         try:

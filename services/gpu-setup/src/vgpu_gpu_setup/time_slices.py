@@ -3,8 +3,6 @@
 Source: the manual page of nvidia-smi, for the option and the exit codes.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
@@ -79,7 +77,7 @@ class TimeSlices:
             self._run(entry.gpu, entry.interval)
         except _OutcomeUnknown:
             raise
-        except (NotReady, PreconditionFailed):  # nothing was changed, so nothing must be restored
+        except NotReady, PreconditionFailed:  # nothing was changed, so nothing must be restored
             if before is None:
                 self._journal.remove(entry)
             else:

@@ -3,8 +3,6 @@
 It runs only with `--shared-loads`. If it stops, the library notices after five seconds, and queries the driver itself.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import struct
@@ -101,7 +99,7 @@ def _write_part(file: int, load: GpuLoad, since_us: int) -> None:
     lock_at = sm_util.lock_at(load.index)
     try:
         fcntl.fcntl(file, fcntl.F_OFD_SETLK, _LOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, lock_at, 1, 0))
-    except (BlockingIOError, PermissionError):
+    except BlockingIOError, PermissionError:
         return
     try:
         for offset, raw in parts.items():

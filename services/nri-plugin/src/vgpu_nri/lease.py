@@ -4,8 +4,6 @@ When the session starts, dra-plugin receives the list of live containers, and th
 it receives the current list again. This module also sends the releases and unclaimed GPUs that dra-plugin has missed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 
@@ -108,7 +106,7 @@ class Lease:
             unclaimed = waiting.popleft()
             try:
                 await self._partitions.allows_devices(unclaimed, deadline_s=_REPORT_S)
-            except (NotReady, PeerFailed):
+            except NotReady, PeerFailed:
                 waiting.append(unclaimed)
                 break
             except VgpuError as exc:

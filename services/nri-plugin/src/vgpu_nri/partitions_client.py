@@ -1,10 +1,7 @@
 """Calls to dra-plugin's Partitions service."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
-from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
@@ -15,8 +12,6 @@ from vgpu_nri.containers import Adjustment, Pod, Stage, SynchronizeReport, Uncla
 from vgpu_nri.protocol.session import Session
 from vgpu_proto import partitions
 from vgpu_state.container_abi import Mount
-
-_MessageT = TypeVar("_MessageT", bound=Message)
 
 _SERVICE = "/vgpu.partitions.v1.Partitions"
 _STAGES = {
@@ -114,7 +109,9 @@ class PartitionsClient:
         """Returns when dra-plugin exits, or after `within_s` seconds."""
         await self._peer.until_gone(within_s=within_s)
 
-    async def _call(self, method: str, request: Message, kind: type[_MessageT], *, deadline_s: float) -> _MessageT:
+    async def _call[MessageT: Message](
+        self, method: str, request: Message, kind: type[MessageT], *, deadline_s: float
+    ) -> MessageT:
         try:
             return await self._peer.call(f"{_SERVICE}/{method}", request, kind, deadline_s=deadline_s)
         except DecodeError as exc:

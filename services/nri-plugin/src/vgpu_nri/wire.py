@@ -5,12 +5,9 @@ containers must not be slow here. A container without a grant is only searched f
 with a grant has a limited number of entries. For a container in the runtime's list, only the relevant mounts are converted.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
@@ -50,7 +47,6 @@ _DEVICE_NODE = b"/dev/nvidia"
 _ENV_MARKERS = (_GRANT, *_GPU_VARIABLES)
 _CACHE_SIZE = 1024  # how many values each cache below keeps
 _STATES = {state.value: state for state in ContainerState}
-_MessageT = TypeVar("_MessageT", bound=Message)
 
 
 def encode_register(name: str, index: str) -> bytes:
@@ -199,7 +195,7 @@ def warm_up() -> None:
     encode_adjustment(Adjustment(mounts=(Mount(destination="/", source="/"),), env=(("a", "b"),), claim_uid="", partition=""))
 
 
-def _parse(kind: type[_MessageT], payload: bytes) -> _MessageT:
+def _parse[MessageT: Message](kind: type[MessageT], payload: bytes) -> MessageT:
     try:
         return kind.FromString(payload)
     except DecodeError as exc:

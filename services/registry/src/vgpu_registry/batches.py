@@ -7,8 +7,6 @@ A container has one batch at a time. Calls that arrive meanwhile wait for the ne
 change. Containers do not wait for each other.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -224,7 +222,7 @@ class Batches:
         context.op_id.set(requester.call.op_id)
         try:
             partition = await self._dra.bind_partition(question, caller=requester.caller)
-        except (NotReady, Superseded):
+        except NotReady, Superseded:
             raise
         except PermissionRefused as exc:
             await self._reject_uuid(queue, requester=requester, question=question, why=str(exc))

@@ -1,7 +1,5 @@
 """Runs a daemon: signals set a stop event, and a failed start ends with one sentence on stderr and an exit code."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource
@@ -57,7 +55,7 @@ def run(main: Callable[[asyncio.Event], Awaitable[None]], *, prog: str) -> NoRet
 
 
 @asynccontextmanager
-async def background_tasks(work: Mapping[str, Coroutine[Any, Any, None]]) -> AsyncGenerator[None, None]:
+async def background_tasks(work: Mapping[str, Coroutine[Any, Any, None]]) -> AsyncGenerator[None]:
     """Runs the named coroutines as background tasks until the block exits. If one fails, the block is cancelled."""
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(coroutine, name=name) for name, coroutine in work.items()]

@@ -1,10 +1,7 @@
 """Keeps a small file for a service's next process. A disk fault or invalid content is logged, and raises no error."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 
@@ -13,8 +10,6 @@ from vgpu_state import durable
 from vgpu_state.errors import VgpuError
 
 _log = structlog.get_logger()
-
-_T = TypeVar("_T")
 
 
 class SavedFile:
@@ -26,7 +21,7 @@ class SavedFile:
         self._replace = durable.replace_file if is_synced else durable.replace_file_unsynced
         self._unsaved = Fault()
 
-    def read(self, decode: Callable[[bytes], _T]) -> _T | None:
+    def read[T](self, decode: Callable[[bytes], T]) -> T | None:
         """Returns the decoded content, or None if the file is missing or unusable."""
         try:
             return decode(self._path.read_bytes())

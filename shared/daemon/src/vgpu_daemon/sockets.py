@@ -3,8 +3,6 @@
 A socket is made under a temporary name and renamed when it listens, so that a client never finds one that is not ready.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os
@@ -13,14 +11,13 @@ import struct
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from vgpu_daemon.run import BadUsage, StartFailed
 
 MAX_PATH_BYTES = 107  # the kernel's field sun_path has 108, and the last is NUL
 OUR_GROUP = 0o660  # for a socket that registry connects to: it runs in our group, but as a user of its own
 _UCRED = struct.Struct("iII")
-_Result = TypeVar("_Result")
 
 
 def check_path(path: Path, *, option: str) -> None:
@@ -124,7 +121,7 @@ async def accept(listener: socket.socket) -> tuple[socket.socket, Any]:  # Any: 
     return connection, address
 
 
-async def call_when_ready(call: Callable[[], _Result], watched: socket.socket, *, writes: bool = False) -> _Result:
+async def call_when_ready[Result](call: Callable[[], Result], watched: socket.socket, *, writes: bool = False) -> Result:
     """Retries a call on a non-blocking socket until it does not block. A cancellation never loses the call's result."""
     loop = asyncio.get_running_loop()
     watch, forget = (loop.add_writer, loop.remove_writer) if writes else (loop.add_reader, loop.remove_reader)

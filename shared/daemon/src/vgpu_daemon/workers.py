@@ -1,7 +1,5 @@
 """Threads for blocking work, such as writing files. Work that has started always runs to completion."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import threading
@@ -11,12 +9,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
-from typing import TypeVar
 
 import structlog
 
 _log = structlog.get_logger()
-_T = TypeVar("_T")
 
 # Measured in dra-plugin. More threads slow the event loop down, since all share one interpreter lock: with eight, GetInfo takes
 # twice as long while many claims are prepared. With fewer, work waits longer for a slow disk: at 10 ms a write, 32 Prepares take
@@ -48,7 +44,7 @@ class Workers:
         self._busy_queues: set[str] = set()
         self._waiting: list[_Job] = []  # hooks first, otherwise in the order of arrival
 
-    async def run(self, work: Callable[[], _T], *, queues: Iterable[str] = (), lane: Lane = Lane.RETRIED) -> _T:
+    async def run[T](self, work: Callable[[], T], *, queues: Iterable[str] = (), lane: Lane = Lane.RETRIED) -> T:
         """Runs `work` on a thread and returns its result. It must be idempotent: it keeps running if the caller is cancelled.
 
         `queues` are names, such as the UID of a claim. Jobs that share a name run one at a time, whatever their lanes. A job
@@ -121,6 +117,6 @@ class BackgroundJob:
             _log.exception("background task failed", errand=self._name)
 
 
-def _call_soon(loop: asyncio.AbstractEventLoop, act: Callable[[], object], _: Future[_T]) -> None:
+def _call_soon[T](loop: asyncio.AbstractEventLoop, act: Callable[[], object], _: Future[T]) -> None:
     with suppress(RuntimeError):  # the loop was closed while the job ran, so no caller is waiting
         loop.call_soon_threadsafe(act)

@@ -3,8 +3,6 @@
 The specs still identify a claim's GPUs when the claim's record cannot be read.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable
@@ -69,7 +67,7 @@ def _read_gpu_minors(path: PurePosixPath, *, is_wanted: Callable[[Any], bool]) -
         devices = filter(is_wanted, json.loads(read_file(path, limit=MAX_SHARED_BYTES) or b"")["devices"])
         nodes = [node["path"] for device in devices for node in device["containerEdits"]["deviceNodes"]]
         return frozenset(int(match.group(1)) for node in nodes if (match := GPU_NODE.match(node)))
-    except (StorageFailed, ValueError, KeyError, TypeError, RecursionError):
+    except StorageFailed, ValueError, KeyError, TypeError, RecursionError:
         return frozenset()
 
 

@@ -9,8 +9,6 @@ release has its source. Their host PIDs are known for 550 and 555. vgpu-manager'
 that this ends with CUDA 13's drivers. That is unconfirmed, so the hardware check records which PIDs it sees.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from pathlib import Path
 
@@ -39,7 +37,7 @@ def read_view(sys_root: Path) -> ProcessView:
     try:
         is_closed = "P" in (module / "taint").read_text()  # the kernel's letter for a module with a proprietary licence
         release = tuple(int(part) for part in (module / "version").read_text().split(".")[:2])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ProcessView.OWN_PIDS
     if is_closed or release < _OWN_PIDS_SINCE:
         return ProcessView.HOST_PIDS

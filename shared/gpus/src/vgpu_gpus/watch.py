@@ -1,7 +1,5 @@
 """The cached inventory of GPUs. One thread refreshes it, and may hang without harm to the rest of the process."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -166,8 +164,6 @@ class InventoryCache:
             self._pending = self._executor.submit(self._poll)
         waiting = asyncio.wrap_future(self._pending)
         try:
-            # Not wait_for(): on Python 3.11 it swallows a cancellation that coincides with the result, and this task would never
-            # stop.
             done, _ = await asyncio.wait((waiting,), timeout=patience_s)
         finally:
             if not waiting.done():

@@ -5,8 +5,6 @@ the event loop must stay free for kubelet, which waits one second for GetInfo. T
 used, since they drop fields that only a newer API server has.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import json
@@ -17,7 +15,7 @@ from contextlib import aclosing, suppress
 from datetime import datetime
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import aiohttp
 import structlog
@@ -34,7 +32,6 @@ from vgpu_kube.http.server_clock import ServerClock
 from vgpu_kube.http.trust import TrustStore
 
 _log = structlog.get_logger()
-_T = TypeVar("_T")
 
 _REQUEST_S = 10.0
 _MAX_BYTES = 10 << 20  # etcd stores objects of up to 1.5 MiB, and JSON may escape each byte as six
@@ -58,7 +55,7 @@ async def connect(
 
     configuration = client.Configuration()
     try:
-        config.load_incluster_config(configuration)  # type: ignore[no-untyped-call]
+        config.load_incluster_config(configuration)
     except config.ConfigException:
         try:
             async with asyncio.timeout(_REQUEST_S):  # it may run a credential plugin
@@ -172,7 +169,7 @@ class KubeApi:
         except (OSError, aiohttp.ClientError) as exc:
             raise self._unreachable(f"API server unreachable: {str(exc) or type(exc).__name__}") from exc
 
-    async def pages(self, path: str, *, query: Mapping[str, str] | None = None) -> AsyncGenerator[Document, None]:
+    async def pages(self, path: str, *, query: Mapping[str, str] | None = None) -> AsyncGenerator[Document]:
         """Yields a consistent list of all objects at `path`, page by page. Pages get smaller if the objects are large.
 
         Raises:
@@ -193,7 +190,7 @@ class KubeApi:
             if not token:
                 return
 
-    async def watch(self, path: str, *, query: Mapping[str, str], timeout_s: float) -> AsyncGenerator[Document, None]:
+    async def watch(self, path: str, *, query: Mapping[str, str], timeout_s: float) -> AsyncGenerator[Document]:
         """Yields the events of a watch as they arrive. The API server closes the watch after `timeout_s` seconds.
 
         Raises:
@@ -280,7 +277,7 @@ class KubeApi:
         return self._client
 
 
-async def _with_retries(attempt: Callable[[], Awaitable[_T]]) -> _T:
+async def _with_retries[T](attempt: Callable[[], Awaitable[T]]) -> T:
     for retries in range(MAX_RETRIES):
         try:
             return await attempt()
@@ -302,7 +299,7 @@ async def _body(content: aiohttp.StreamReader, *, what: str) -> bytes:
     return bytes(body)
 
 
-async def _lines(content: aiohttp.StreamReader) -> AsyncGenerator[bytes, None]:
+async def _lines(content: aiohttp.StreamReader) -> AsyncGenerator[bytes]:
     """The lines of a stream. aiohttp's own readline rejects those longer than its buffer."""
     line = bytearray()
     async for chunk in content.iter_any():

@@ -1,11 +1,9 @@
 """Reads the fields of a Kubernetes object with type checks. An error names the object and the field's full path."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from vgpu_kube.quantity import parse_exactly, parse_quantity
 from vgpu_state import ids, jsonshape
@@ -16,9 +14,6 @@ Document = Mapping[str, Any]
 MutableDocument = dict[str, Any]
 
 MAX_FINDINGS = 32  # a claim has room for tens of thousands of unknown fields
-
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 
 
 class MalformedDocument(MalformedInput):
@@ -52,7 +47,7 @@ class Findings:
         room = MAX_FINDINGS - len(self._found)
         self._found += [Finding(path=error.path, sentence=str(error)) for error in errors[:room]]
 
-    def attempt(self, read: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T | None:
+    def attempt[**P, T](self, read: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T | None:
         """Calls `read` and returns its result. If it raises MalformedDocument, records a finding and returns None."""
         try:
             return read(*args, **kwargs)
@@ -111,11 +106,11 @@ class JsonObject:
         """A Kubernetes quantity that is not rounded."""
         return self._quantity(field, parse_exactly)
 
-    def parsed(self, field: str, parse: Callable[[str], _T]) -> _T:
+    def parsed[T](self, field: str, parse: Callable[[str], T]) -> T:
         """Returns the field's text converted by `parse`, which must raise MalformedInput for malformed text."""
         return self._parsed(field, self.text(field), parse)
 
-    def parsed_texts(self, field: str, parse: Callable[[str], _T]) -> list[_T]:
+    def parsed_texts[T](self, field: str, parse: Callable[[str], T]) -> list[T]:
         """Returns each text of a list converted by `parse`. An absent list is empty."""
         texts = self._read(jsonshape.texts, field) if self.has(field) else []
         return [self._parsed(f"{field}[{i}]", text, parse) for i, text in enumerate(texts)]
@@ -149,7 +144,7 @@ class JsonObject:
     def _below(self, field: str, doc: Mapping[str, Any]) -> JsonObject:
         return JsonObject(doc=doc, name=self.name, path=self.place(field))
 
-    def _quantity(self, field: str, parse: Callable[..., _T]) -> _T:
+    def _quantity[T](self, field: str, parse: Callable[..., T]) -> T:
         value = self.doc.get(field)
         if isinstance(value, bool) or not isinstance(value, str | int | float):
             raise self.error(field, f"is of type {type(value).__name__}; expected a quantity such as 8Gi")
@@ -158,7 +153,7 @@ class JsonObject:
         except MalformedInput as exc:
             raise MalformedDocument(str(exc), path=self.place(field)) from exc
 
-    def _read(self, read: Callable[[Mapping[str, Any], str], _T], field: str) -> _T:
+    def _read[T](self, read: Callable[[Mapping[str, Any], str], T], field: str) -> T:
         if not self.has(field):
             raise self.error(field, "is missing")
         try:
@@ -166,7 +161,7 @@ class JsonObject:
         except jsonshape.FieldError as exc:
             raise self.error(field, exc.words) from exc
 
-    def _parsed(self, field: str, text: str, parse: Callable[[str], _T]) -> _T:
+    def _parsed[T](self, field: str, text: str, parse: Callable[[str], T]) -> T:
         try:
             return parse(text)
         except MalformedInput as exc:

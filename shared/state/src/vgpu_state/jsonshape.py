@@ -3,15 +3,11 @@
 `vgpu_kube.documents` adds the path of the field for documents that people write.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from vgpu_state.errors import VgpuError
-
-T = TypeVar("T")
 
 _MOST = (1 << 64) - 1
 
@@ -83,7 +79,7 @@ def mappings(doc: Mapping[str, Any], field: str) -> list[Mapping[str, Any]]:
     return list(items)
 
 
-def _typed(doc: Mapping[str, Any], field: str, kind: type[T], expected: str) -> T:
+def _typed[T](doc: Mapping[str, Any], field: str, kind: type[T], expected: str) -> T:
     if field not in doc:
         raise FieldError(field, "is missing")
     value = doc[field]

@@ -3,15 +3,13 @@
 It never follows links, reads files only up to a limit, and ignores names that begin with a dot: those are being made or deleted.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat
 import time
 from collections.abc import Callable, Iterator
 from pathlib import PurePosixPath
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from vgpu_state import ids
 from vgpu_state.claims import Binding, ClaimRecord, ClaimRef
@@ -20,7 +18,6 @@ from vgpu_state.files import bindings, records
 from vgpu_state.ids import ClaimUid, PartitionName
 from vgpu_state.layout import Layout
 
-_T = TypeVar("_T")
 # A file system's clock advances in steps of some milliseconds, so a change right after a read can leave the mtime unchanged. An
 # equal mtime therefore proves nothing unless it was already this old when the directory was read.
 SETTLED_NS = 1_000_000_000
@@ -81,26 +78,26 @@ class ClaimsReader:
         try:
             with os.scandir(path) as entries:
                 names = sorted(entry.name for entry in entries if entry.is_dir(follow_symlinks=False))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return iter(())
         except OSError as exc:
             raise StorageFailed(action="list", path=str(path), error=exc) from exc
         return iter(names)
 
 
-class DirectoryCache(Generic[_T]):
+class DirectoryCache[T]:
     """Caches content that is read from a directory, until the directory changes. `content` is None if it could not be read.
 
     `clock` gives the wall-clock time in ns, as file systems use it.
     """
 
-    def __init__(self, path: PurePosixPath, *, read: Callable[[], _T | None], clock: Callable[[], int] = time.time_ns) -> None:
+    def __init__(self, path: PurePosixPath, *, read: Callable[[], T | None], clock: Callable[[], int] = time.time_ns) -> None:
         self._path = os.fspath(path)  # a string, since converting the path each time costs more than the system call
         self._read = read
         self._clock = clock
         self._stamp: Stamp | None = None
         self._is_settled = False
-        self.content: _T | None = None
+        self.content: T | None = None
 
     def refresh(self) -> bool:
         """Reads the content again if the directory has changed. Returns whether it did.
@@ -128,7 +125,7 @@ def directory_stamp(path: str) -> Stamp | None:
     """
     try:
         status = os.lstat(path)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as exc:
         raise StorageFailed(action="stat", path=path, error=exc) from exc

@@ -3,8 +3,6 @@
 Knows URLs and errors. Our services use another client.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import select
@@ -125,7 +123,7 @@ class Api:
                 raise TimeoutError(f"{path} is not as expected after {timeout_s:g} s: {json.dumps(found.get('status'))}")
             time.sleep(_POLL_S)
 
-    def watch(self, path: str, *, since: str, timeout_s: float = _CALL_S) -> Generator[Object, None, None]:
+    def watch(self, path: str, *, since: str, timeout_s: float = _CALL_S) -> Generator[Object]:
         """The watch events of the collection at `path` after the resource version `since`. Reconnects when a watch expires.
 
         Raises:

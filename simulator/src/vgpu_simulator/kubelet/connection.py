@@ -4,14 +4,12 @@ Relies on private names of grpclib 0.4.9 and h2 (`_get_authority`, `_protocol_fa
 distribution pins.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from math import inf
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 import grpclib.client
 from google.protobuf.message import DecodeError
@@ -26,7 +24,6 @@ from hyperframe.frame import Frame, GoAwayFrame
 
 from vgpu_daemon.grpc.isolated import run_isolated
 
-_T = TypeVar("_T")
 _NOT_PROCESSED: Final = "not processed before GOAWAY"
 # Source: grpc-go, defaultClientMaxReceiveMessageSize.
 _MAX_RECEIVE_BYTES: Final = 4 << 20
@@ -78,7 +75,7 @@ class KubeletChannel(grpclib.client.Channel):
         return self._link
 
 
-async def processed(ask: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
+async def processed[T](ask: Callable[[], Coroutine[Any, Any, T]]) -> T:
     """The answer to a call. If the server's GOAWAY says that it was not processed, it is made once more, as by grpc-go."""
     try:
         return await run_isolated(ask())

@@ -3,8 +3,6 @@
 Source: kubelet pkg/kubelet/pluginmanager (plugin_watcher.go, reconciler.go, operation_generator.go).
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import stat
@@ -192,7 +190,7 @@ class _Backoff:
 def _walk(directory: str) -> Iterator[tuple[str, SocketStamp]]:
     try:
         names = os.listdir(directory)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return  # removed between two looks
     for name in sorted(names):
         if name.startswith("."):

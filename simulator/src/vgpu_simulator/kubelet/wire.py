@@ -3,8 +3,6 @@
 Only this module and `pod_resources` see protobuf messages or gRPC errors.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Collection, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
@@ -113,7 +111,7 @@ async def node_unprepare(
     return {uid: entry.error for uid, entry in response.claims.items()}
 
 
-async def watch_health(channel: KubeletChannel, package: str) -> AsyncGenerator[dict[tuple[str, str], HealthReport], None]:
+async def watch_health(channel: KubeletChannel, package: str) -> AsyncGenerator[dict[tuple[str, str], HealthReport]]:
     """Each health report as it arrives, by (pool, device), not judged; ends with the stream.
 
     Raises:

@@ -1,7 +1,5 @@
 """The three services as processes on one fake node, which tests start, kill and restart one by one."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -303,7 +301,7 @@ def _can_run_as_registrys_user() -> bool:
         subprocess.run(
             [sys.executable, "-c", _IMPORT_REGISTRY], user=_REGISTRY_UID, extra_groups=(), capture_output=True, check=True
         )
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return False
     return True
 

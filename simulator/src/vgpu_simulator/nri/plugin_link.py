@@ -3,14 +3,11 @@
 Knows frames and calls; `runtime` knows what the calls mean. Source: containerd/nri pkg/adaptation/plugin.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
 from grpclib.const import Status
@@ -24,8 +21,6 @@ RUNTIME_SERVICE = "nri.pkg.api.v1alpha1.Runtime"
 _READ_BYTES = 1 << 16
 # What `framing` raises for malformed bytes, which it does not check.
 _UNREADABLE = (IndexError, ValueError, AssertionError)
-
-M = TypeVar("M", bound=Message)
 
 
 class PluginGone(Exception):
@@ -181,7 +176,7 @@ class PluginLink:
         self._writer.write(framing.encode_frame(Frame(connection=connection, stream=stream, type=kind, body=body)))
 
 
-def decode(kind: type[M], payload: bytes) -> M:
+def decode[M: Message](kind: type[M], payload: bytes) -> M:
     """A message of the plugin.
 
     Raises:

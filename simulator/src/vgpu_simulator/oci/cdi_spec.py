@@ -4,17 +4,12 @@ Owns the rules for a file: keys, versions, names, and which values must not be e
 specs-go/config.go and pkg/cdi of container-device-interface 0.7 and 1.0, which containerd 1.7 and 2.1 use.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 import yaml
-
-T = TypeVar("T")
 
 # Both releases of the library know up to 0.7.0; the later one also 0.8.0 and 1.0.0, which brought no field.
 KNOWN_VERSIONS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "1.0.0")
@@ -265,7 +260,7 @@ class _Object:
     def _list(self, key: str) -> list[object]:
         return self._typed(key, self._raw.get(key), list) or []
 
-    def _typed(self, key: str, value: object, kind: type[T]) -> T | None:
+    def _typed[T](self, key: str, value: object, kind: type[T]) -> T | None:
         if value is None:
             return None
         if not isinstance(value, kind) or isinstance(value, bool):

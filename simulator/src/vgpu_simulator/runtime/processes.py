@@ -3,8 +3,6 @@
 Each process begins as `init`, and this module talks with it. Knows no container and no runtime.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -191,7 +189,7 @@ async def find_isolation(folder: Path) -> Isolation:
     task = task_for(config, args=["/true"], do="make", rootfs=str(rootfs), mounts=mounts, devices=[], readonly=True)
     try:
         held = await hold(task, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.DEVNULL)
-    except (ProcessRefused, OSError):
+    except ProcessRefused, OSError:
         return Isolation.PATHS_MAPPED
     await held.drop()
     return Isolation.NAMESPACES

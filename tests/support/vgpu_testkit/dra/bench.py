@@ -1,7 +1,5 @@
 """A node with one dra-plugin process and stand-ins for kubelet, nri-plugin and registry, on which tests prepare claims."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncGenerator, Iterable, Mapping
@@ -117,7 +115,7 @@ class DraBench:
         async def is_there() -> bool:
             try:
                 return bool((await self.dra.debug("state"))["phase"] == phase)
-            except (OSError, json.JSONDecodeError):
+            except OSError, json.JSONDecodeError:
                 return False
 
         await polling.until(is_there)
@@ -156,7 +154,7 @@ class DraBench:
         async with wire.dialled(str(self._dra_socket), Timings()) as channel:
             return await wire.node_unprepare(channel, V1, claims, timeout_s=PATIENCE_S)
 
-    async def watch_health(self) -> AsyncGenerator[Mapping[tuple[str, str], HealthReport], None]:
+    async def watch_health(self) -> AsyncGenerator[Mapping[tuple[str, str], HealthReport]]:
         """Another health stream with raw answers, on a connection of its own."""
         async with (
             wire.dialled(str(self._dra_socket), Timings()) as channel,

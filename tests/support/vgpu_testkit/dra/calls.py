@@ -1,10 +1,8 @@
 """Calls dra-plugin's two private sockets as nri-plugin and registry do, and raises each rejection as a plain gRPC error."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from grpclib.client import Channel, UnaryUnaryMethod
 from grpclib.exceptions import StreamTerminatedError
@@ -18,8 +16,6 @@ REMOVED = partitions.ReleasePartitionRequest.REMOVED
 
 EARLY_SESSION = 2
 """An NRI session that calls before its Synchronize, so that dra-plugin does not know its containers."""
-
-_T = TypeVar("_T")
 
 
 class ConnectionBroke(Exception):
@@ -108,16 +104,16 @@ class DraCalls:
         answer = await call(self._registrations, route, request, registrations.BindPartitionResponse)
         return answer.claim_uid, answer.partition
 
-    async def _partition_call(self, method: str, request: object, response: Callable[..., _T]) -> _T:
+    async def _partition_call[T](self, method: str, request: object, response: Callable[..., T]) -> T:
         return await call(self._partitions, f"/vgpu.partitions.v1.Partitions/{method}", request, response)
 
 
-async def call(path: Path, route: str, request: object, response: Callable[..., _T]) -> _T:
+async def call[T](path: Path, route: str, request: object, response: Callable[..., T]) -> T:
     """A unary call on a connection of its own."""
     channel = Channel(path=str(path))
     try:
         method: UnaryUnaryMethod[Any, Any] = UnaryUnaryMethod(channel, route, type(request), response)  # type: ignore[arg-type]
-        answer: _T = await method(request, timeout=PATIENCE_S)
+        answer: T = await method(request, timeout=PATIENCE_S)
     except (OSError, StreamTerminatedError) as exc:
         raise ConnectionBroke(f"{route}: {exc}") from exc
     finally:

@@ -1,10 +1,8 @@
 """Each operation of dra-plugin with its starting state and the calls it makes. The crash tests interrupt them at every call."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from typing import ClassVar, Generic, TypeVar
+from typing import ClassVar
 
 from vgpu_simulator.kubelet.values import Device
 from vgpu_simulator.node.manifests import Manifest, Share
@@ -94,12 +92,11 @@ class Scene:
         """Checks what else must hold after a restart, before the retry."""
 
 
-SceneT = TypeVar("SceneT", bound=Scene)
-Step = Callable[[SceneT], Awaitable[None]]
+type Step[SceneT] = Callable[[SceneT], Awaitable[None]]
 
 
 @dataclass(frozen=True, kw_only=True)
-class Operation(Generic[SceneT]):
+class Operation[SceneT: Scene]:
     """Runs `act` in the state that `before` creates. `retry` is what its caller does after a failure, by default `act`.
 
     `expected` are calls that must be among those counted, in this order, each with the end of its path.

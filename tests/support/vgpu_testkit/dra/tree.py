@@ -3,8 +3,6 @@
 The manager directory's host view is another path than its agent view, as on a node.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import struct
@@ -261,7 +259,7 @@ def _entries_below(directory: str, *, without: tuple[str, ...] = ()) -> Iterator
     """Yields what `Path.rglob("*")` does, several times faster. Property tests walk the tree after each step."""
     try:
         entries = [entry for entry in os.scandir(directory) if entry.name not in without]
-    except (FileNotFoundError, NotADirectoryError, PermissionError):
+    except FileNotFoundError, NotADirectoryError, PermissionError:
         return
     for entry in entries:
         yield entry

@@ -4,8 +4,6 @@ They range from pure noise to well-formed HTTP/2 with a wrong message, because e
 through.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Sequence
@@ -141,7 +139,7 @@ def send(path: Path, garbage: Garbage) -> None:
             sock.shutdown(socket.SHUT_WR)
             while sock.recv(65536):
                 pass
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             return  # the server has had enough
 
 

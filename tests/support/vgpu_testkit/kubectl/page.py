@@ -1,7 +1,5 @@
 """A real browser with the page of `kubectl vgpu ui`. The tests say what the cluster looks like."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -9,7 +7,7 @@ from contextlib import contextmanager
 from importlib.resources import files
 from pathlib import Path
 from threading import Thread
-from typing import Any, TypeVar
+from typing import Any
 
 from selenium.common.exceptions import StaleElementReferenceException
 from selenium.webdriver import Chrome, ChromeOptions, ChromeService
@@ -29,7 +27,6 @@ _QUIET = (
     *("--disable-background-networking", "--disable-component-update", "--disable-sync"),
     *("--disable-renderer-backgrounding", "--disable-extensions"),  # pages get their share of a busy machine
 )
-_Found = TypeVar("_Found")
 # What `WebElement.is_displayed` runs. That would send it, and compile it, once for each element.
 _IS_DISPLAYED = (files("selenium.webdriver.remote") / "isDisplayed.js").read_text().strip().removesuffix(";")
 # The page's short timers run four times as fast, but not the driver's timeouts. `skipped` moves the page's clock forward,
@@ -174,7 +171,7 @@ class Page:
         """The result of JavaScript in the page."""
         return self.browser.execute_script(script, *arguments)
 
-    def wait(self, found: Callable[[], _Found]) -> _Found:
+    def wait[Found](self, found: Callable[[], Found]) -> Found:
         """What is found, as soon as it is."""
         # The update that the caller waits for can replace an element between two calls of the driver.
         replaced = (StaleElementReferenceException,)

@@ -6,13 +6,11 @@ only the last one counts, and the end of either ends that one too.
 Source: kubelet pkg/kubelet/cm/devicemanager: manager.go, endpoint.go, plugin/v1beta1/{server,client}.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from grpclib.client import UnaryUnaryMethod
 from grpclib.const import Cardinality, Handler, Status
@@ -25,8 +23,6 @@ from vgpu_simulator.kubelet.connection import KubeletChannel
 from vgpu_simulator.kubelet.pod_resources import EndingServer
 from vgpu_simulator.kubelet.values import Changes
 from vgpu_simulator.polling import PATIENCE_S
-
-_T = TypeVar("_T")
 
 _VERSION = "v1beta1"
 _CONNECT_S = 10.0
@@ -45,9 +41,9 @@ class _Plugin:
         self.channel = KubeletChannel(str(path))
         self.following: asyncio.Task[None] | None = None
 
-    async def call(self, method: str, request: object, response: type[_T]) -> _T:
+    async def call[T](self, method: str, request: object, response: type[T]) -> T:
         route = f"/v1beta1.DevicePlugin/{method}"
-        call: UnaryUnaryMethod[Any, _T] = UnaryUnaryMethod(self.channel, route, type(request), response)
+        call: UnaryUnaryMethod[Any, T] = UnaryUnaryMethod(self.channel, route, type(request), response)
         return await run_isolated(call(request))
 
 

@@ -4,11 +4,8 @@ A container is recreated only when its last attempt has no process, as kubelet d
 that kubelet never causes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 import pytest
 
@@ -25,7 +22,6 @@ from vgpu_testkit.lives.cases import Case, CaseClaim, CaseContainer, clashes
 from vgpu_testkit.lives.holdings import Attempt, Place, Prepared, Rejection, shared_by_partition, uuids_by_partition
 from vgpu_testkit.lives.model import Model
 
-T = TypeVar("T")
 POISON = "created-without-nri"
 _CONFIG = "/etc/vgpu-manager/config"
 
@@ -266,7 +262,7 @@ class Life:
         )
         return self.node.eager_bindings.bind(uuid, who)
 
-    def _expect(self, act: Callable[[], T], rejections: Sequence[Rejection]) -> T | None:
+    def _expect[T](self, act: Callable[[], T], rejections: Sequence[Rejection]) -> T | None:
         """Returns the result of `act`. With `rejections` it must raise one and change nothing on disk; that returns None."""
         if not rejections:
             return act()

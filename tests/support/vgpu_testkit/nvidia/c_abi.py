@@ -1,7 +1,5 @@
 """Asks the C compiler for the constants, layouts and function signatures of a header or a source file."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import tempfile
@@ -61,7 +59,7 @@ def mismatches(ours: Signatures, theirs: Signatures) -> dict[str, tuple[list[Par
     """Our functions that they lack or declare differently, with both signatures."""
 
     def agree(signature: list[Parameter], other: list[Parameter] | None) -> bool:
-        return other is not None and len(signature) == len(other) and all(map(Parameter.fits, signature, other))
+        return other is not None and len(signature) == len(other) and all(map(Parameter.fits, signature, other, strict=True))
 
     return {name: (signature, theirs.get(name)) for name, signature in ours.items() if not agree(signature, theirs.get(name))}
 

@@ -3,8 +3,6 @@
 Writes what the kernel and dra-plugin would write. Knows nothing of how registry works.
 """
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys
@@ -12,7 +10,7 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
-from typing import Any, TypeAlias
+from typing import Any
 
 import aiohttp
 from grpclib.client import Channel
@@ -28,7 +26,7 @@ from vgpu_state.layout import Layout
 from vgpu_testkit.forked import ForkedService
 
 # Runs registry as a process of its own while the context lasts.
-Started: TypeAlias = Callable[[], AbstractAsyncContextManager[ForkedService]]
+type Started = Callable[[], AbstractAsyncContextManager[ForkedService]]
 
 _CONNECTOR = """
 import array, socket, sys

@@ -3,8 +3,6 @@
 Starts, kills and awaits the services, and makes the calls of kubelet and of a workload's client. Does not validate the responses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil
@@ -17,7 +15,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path, PurePosixPath
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from grpclib.client import Channel
 from grpclib.exceptions import StreamTerminatedError
@@ -41,7 +39,6 @@ from vgpu_testkit.zygote.daemon import forked
 from vgpu_testkit.zygote.zygote import Start, Zygote, ZygoteProcess
 
 _REMEMBERED_CALLS = 200  # by dra-plugin
-_T = TypeVar("_T")
 
 
 class KubeletCallFailed(Exception):
@@ -216,7 +213,7 @@ class LightNode:
         """
         await calls.register_in(caller.source_of("/etc/vgpu-manager/registry"), **words)
 
-    async def _ask_dra(self, ask: Callable[[dra_v1.DraPluginStub], Coroutine[Any, Any, _T]]) -> _T:
+    async def _ask_dra[T](self, ask: Callable[[dra_v1.DraPluginStub], Coroutine[Any, Any, T]]) -> T:
         channel = Channel(path=str(self.dra.socket))
         try:
             return await ask(dra_v1.DraPluginStub(channel))

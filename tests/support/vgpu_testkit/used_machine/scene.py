@@ -3,8 +3,6 @@
 `documents` shows it to `kubectl vgpu`, `driver` gives it a simulated driver, and `cluster.one_node.node` runs it as a cluster.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from vgpu_gpus.inventory import Gpu, GpuAttributes
@@ -13,7 +11,7 @@ from vgpu_state.units import MIB
 from vgpu_testkit.kubectl.documents import Object
 
 NODE = "ip-192-168-143-217.ap-southeast-2.compute.internal"
-IMAGE = "docker.io/library/python:3.11-slim"
+IMAGE = "docker.io/library/python:3.14-slim"
 
 
 def geforce(index: int, model: str, *, total_mib: int, reserved_mib: int, capability: tuple[int, int] = (7, 5)) -> Gpu:

@@ -1,14 +1,11 @@
 """Calls to a peer that is unavailable, hangs, rejects them or was restarted."""
 
-from __future__ import annotations
-
 import asyncio
 import select
 import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
-from typing import TypeAlias
 
 import pytest
 from grpclib import server as grpclib_server
@@ -23,8 +20,8 @@ from vgpu_state import errors
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
 ROUTE = "/vgpu.registrations.v1.Registrations/RecordPids"
-Request: TypeAlias = registrations.RecordPidsRequest
-Response: TypeAlias = registrations.RecordPidsResponse
+Request = registrations.RecordPidsRequest
+Response = registrations.RecordPidsResponse
 REQUEST = registrations.RecordPidsRequest(claim_uid="c", registering_pids=[1])
 Serving = Callable[..., AbstractAsyncContextManager[GrpcServer]]
 

@@ -1,7 +1,5 @@
 """The gRPC server over a real socket: what a well-behaved client gets, and what a hostile one cannot do."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random
@@ -9,7 +7,6 @@ import struct
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
-from typing import TypeAlias
 
 import hpack
 import pytest
@@ -31,8 +28,8 @@ ROUTE = "/vgpu.registrations.v1.Registrations/RecordPids"
 REQUEST = registrations.RecordPidsRequest(claim_uid="c", registering_pids=[1])
 YES = registrations.RecordPidsResponse(changed=True)
 
-Request: TypeAlias = registrations.RecordPidsRequest
-Response: TypeAlias = registrations.RecordPidsResponse
+Request = registrations.RecordPidsRequest
+Response = registrations.RecordPidsResponse
 Serving = Callable[..., AbstractAsyncContextManager[GrpcServer]]
 
 
@@ -339,7 +336,7 @@ async def test_garbage_affects_no_other_client_and_leaks_nothing(serving: Servin
             writer.write_eof()
             async with asyncio.timeout(10):
                 await reader.read(1)
-        except (ConnectionError, BrokenPipeError):
+        except ConnectionError, BrokenPipeError:
             pass
         writer.transport.abort()
 

@@ -30,7 +30,7 @@ def _extension(name, gib=1, *, gpu=3, phase=Phase.ALLOCATED):
 
 
 def _share(*gib, cores=20):
-    return Share(gpu=3, own=_size(4, cores), extensions=tuple(map(_extension, "abcdefghijkl", gib)))
+    return Share(gpu=3, own=_size(4, cores), extensions=tuple(map(_extension, "abcdefghijkl", gib, strict=False)))
 
 
 def _target(*shares, others=()):

@@ -1,7 +1,5 @@
 """Reads the enforcement library's files in the probe's container. `root` is that container's root directory."""
 
-from __future__ import annotations
-
 import struct
 from pathlib import Path
 
@@ -29,6 +27,6 @@ def read_ledger_pids(root: Path) -> list[int] | None:
         version, row_count = builtin_ledger.HEADER.unpack_from(content)
         offsets = (builtin_ledger.HEADER.size + row * builtin_ledger.ROW.size for row in range(row_count))
         pids = [pid for offset in offsets if (pid := _PID.unpack_from(content, offset)[0])]
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return None
     return pids if version == builtin_ledger.VERSION else None

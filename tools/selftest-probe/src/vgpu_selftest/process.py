@@ -1,27 +1,22 @@
 """A child process for CUDA calls. An external enforcement library exits on a fatal error, and a call can hang in the driver."""
 
-from __future__ import annotations
-
 import ctypes
 import mmap
 import multiprocessing
 from collections.abc import Callable
 from contextlib import closing, suppress
 from multiprocessing.connection import Connection
-from typing import Generic, TypeVar
 
 from vgpu_selftest.libcuda import CudaFailed, Libcuda
 
-_Request = TypeVar("_Request")
-_Result = TypeVar("_Result")
 _PR_SET_DUMPABLE = 4
 _EXIT_S = 10  # a process that hangs in the driver may not exit even on SIGKILL
 
 
-class CudaProcess(Generic[_Request, _Result]):
+class CudaProcess[Request, Result]:
     """Starts a process that calls `handle` for each request. The parent must not have loaded CUDA, which cannot be forked."""
 
-    def __init__(self, handle: Callable[[_Request], _Result]) -> None:
+    def __init__(self, handle: Callable[[Request], Result]) -> None:
         processes = multiprocessing.get_context("fork")
         self._pipe, child_end = processes.Pipe()
         self._last_call = type(Libcuda.last_call).from_buffer(mmap.mmap(-1, len(Libcuda.last_call)))  # shared with the child
@@ -29,13 +24,13 @@ class CudaProcess(Generic[_Request, _Result]):
         self._process.start()
         child_end.close()
 
-    def run(self, request: _Request, timeout_s: float | None = None) -> _Result:
+    def run(self, request: Request, timeout_s: float | None = None) -> Result:
         """Returns the result of `handle` in the child. Raises CudaFailed if `handle` does, or if the child exits or times out."""
         try:
             self._pipe.send(request)
             if not self._pipe.poll(timeout_s):
                 raise CudaFailed(f"the CUDA process stopped responding for {timeout_s} s{self._describe_last_call()}")
-            result: _Result | CudaFailed = self._pipe.recv()
+            result: Result | CudaFailed = self._pipe.recv()
         except (EOFError, ConnectionError) as error:
             self._process.join()
             code = self._process.exitcode or 0
@@ -54,14 +49,14 @@ class CudaProcess(Generic[_Request, _Result]):
         return f" (last call: {self._last_call.value.decode(errors='replace')})" if self._last_call.value else ""
 
 
-def run_once(handle: Callable[[_Request], _Result], request: _Request, *, timeout_s: float) -> _Result:
+def run_once[Request, Result](handle: Callable[[Request], Result], request: Request, *, timeout_s: float) -> Result:
     """Returns the result of `handle` in a new process, which has exited by then. Raises CudaFailed."""
     with closing(CudaProcess(handle)) as process:
         return process.run(request, timeout_s)
 
 
-def _serve(
-    handle: Callable[[_Request], object], pipe: Connection, parents_end: Connection, last_call: ctypes.Array[ctypes.c_char]
+def _serve[Request](
+    handle: Callable[[Request], object], pipe: Connection, parents_end: Connection, last_call: ctypes.Array[ctypes.c_char]
 ) -> None:
     parents_end.close()
     Libcuda.last_call = last_call

@@ -1,7 +1,5 @@
 """Watches the cluster, and creates and deletes the placeholders that the planner wants."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import defaultdict
@@ -10,7 +8,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import islice
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import structlog
 
@@ -57,7 +55,6 @@ _UNSCHEDULABLE = {
     "message": "this pod never runs; it makes the autoscaler add a node for waiting GPU claims",
 }
 
-_T = TypeVar("_T")
 _Write = Callable[[], Coroutine[Any, Any, object]]
 
 
@@ -134,7 +131,7 @@ class _Placeholders:
         except MalformedInput as exc:
             _log.warning("earlier instance types are ignored", path=self._store, reason=str(exc))
 
-    def _watch(self, path: str, keep: Callable[[Document], _T], selector: str = "") -> VersionedWatchCache[_T]:
+    def _watch[T](self, path: str, keep: Callable[[Document], T], selector: str = "") -> VersionedWatchCache[T]:
         cache = VersionedWatchCache(self._api, path, keep, fields=selector)
         cache.listeners.append(self._note_change)
         self._caches.append(cache)

@@ -1,7 +1,5 @@
 """Watches the cluster, and applies the planner's steps. After a failed step, the next round plans it again."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import secrets
@@ -9,7 +7,7 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import structlog
 from prometheus_client import CollectorRegistry, Counter, Gauge
@@ -38,7 +36,6 @@ from vgpu_state import driver
 
 _log = structlog.get_logger()
 
-_Result = TypeVar("_Result")
 
 _UNFINISHED = "status.phase!=Succeeded,status.phase!=Failed"
 _ROUND_S, _RETRY_S = 0.1, 1.0
@@ -161,7 +158,7 @@ class _ActiveJob:
                 watches[path] = WatchCache(self._api, path, source.keep, fields=source.fields, on_change=source.note)
         return watches
 
-    async def _until_answered(self, read: Callable[[], Awaitable[_Result]]) -> _Result:
+    async def _until_answered[Result](self, read: Callable[[], Awaitable[Result]]) -> Result:
         while True:
             try:
                 return await read()
@@ -180,7 +177,7 @@ class _ActiveJob:
     async def _apply(self, step: Step) -> None:
         try:
             await self._write(step)
-        except (ApiConflict, ApiNotFound):
+        except ApiConflict, ApiNotFound:
             pass
         except ApiRejected as exc:
             self._note_fault(exc)
@@ -299,12 +296,9 @@ def _keep_rule(rule: Document) -> Document:
     return {"metadata": {"name": rule["metadata"]["name"]}, "spec": rule["spec"]}
 
 
-async def _together(requests: Iterable[Coroutine[Any, Any, _Result]]) -> list[_Result]:
-    """Sends the requests at the same time, and raises the first failure once all have ended.
-
-    On Python 3.11.2, a TaskGroup that has failed leaves its task marked as cancelled. The next timeout then ends that task.
-    """
-    results: list[_Result] = []
+async def _together[Result](requests: Iterable[Coroutine[Any, Any, Result]]) -> list[Result]:
+    """Sends the requests at the same time, and raises the first failure once all have ended."""
+    results: list[Result] = []
     for result in await asyncio.gather(*requests, return_exceptions=True):
         if isinstance(result, BaseException):
             raise result

@@ -1,7 +1,5 @@
 """The devices of one resource for kubelet's ListAndWatch, which receives the whole list after each change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass
@@ -48,7 +46,7 @@ class DeviceList:
         self._changed.set()
         self._changed = asyncio.Event()
 
-    async def follow(self) -> AsyncGenerator[tuple[ListedDevice, ...], None]:
+    async def follow(self) -> AsyncGenerator[tuple[ListedDevice, ...]]:
         """Yields the list, and the new one after each change, forever. A slow reader misses those in between."""
         self._streams += 1
         self.followed.set()

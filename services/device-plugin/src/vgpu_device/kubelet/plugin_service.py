@@ -1,10 +1,8 @@
 """The gRPC service DevicePlugin for one resource: it lists the devices, and allocates them to containers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import aclosing
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import structlog
 from grpclib.const import Cardinality, Handler
@@ -19,7 +17,6 @@ from vgpu_proto import deviceplugin as api
 from vgpu_state.errors import MalformedInput, VgpuError
 
 _log = structlog.get_logger()
-_T = TypeVar("_T")
 
 _SERVICE = "/v1beta1.DevicePlugin"
 # kubelet makes one call per container, so a request with more than this does not come from kubelet.
@@ -98,7 +95,7 @@ class PluginService:
                 await stream.send_message(_listing(devices))
 
 
-def _within_limit(requests: Sequence[_T]) -> Sequence[_T]:
+def _within_limit[T](requests: Sequence[T]) -> Sequence[T]:
     if len(requests) > _MAX_CONTAINERS:
         raise MalformedInput(f"the request has {len(requests)} containers; at most {_MAX_CONTAINERS} are allowed")
     return requests

@@ -1,7 +1,5 @@
 """Reads the facts about the machine for the node's labels from sysfs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -31,7 +29,7 @@ def _read_class(device: Path) -> int | None:
     """Class and subclass, such as 0x0302 of "0x030200". Source: Documentation/ABI/testing/sysfs-bus-pci."""
     try:
         return int((device / "class").read_text(), 16) >> 8
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -1,17 +1,12 @@
 """The raw value of one setting and its origin, so that an error can name where it was set."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import PurePosixPath
-from typing import TypeVar
 
 from vgpu_device.settings.document import Value
 from vgpu_state.errors import MalformedInput
 from vgpu_state.ids import shown
-
-_E = TypeVar("_E", bound=StrEnum)
 
 # Go's strconv.ParseBool has the first three of each, YAML 1.1 the others.
 _WORDS = {
@@ -66,17 +61,17 @@ class RawSetting:
         """Like `path`, but a relative path starts at `/`."""
         return PurePosixPath("/", self.text()) if self.text() else None
 
-    def choice(self, kind: type[_E]) -> _E:
+    def choice[E: StrEnum](self, kind: type[E]) -> E:
         return self._choice(self.text(), kind)
 
-    def choices(self, kind: type[_E]) -> tuple[_E, ...]:
+    def choices[E: StrEnum](self, kind: type[E]) -> tuple[E, ...]:
         """The selected members of the enum, without duplicates and in its order. Only an empty list selects none."""
         chosen = {self._choice(word, kind) for word in self.words()}
         if self.texts and not chosen:
             raise self._error(_one_of(kind))
         return tuple(member for member in kind if member in chosen)
 
-    def _choice(self, word: str, kind: type[_E]) -> _E:
+    def _choice[E: StrEnum](self, word: str, kind: type[E]) -> E:
         if word not in set(kind):
             raise self._error(_one_of(kind))
         return kind(word)

@@ -1,7 +1,5 @@
 """Reads ResourceClaims and Pods from the API server. Writes nothing there."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import aclosing, suppress
 from typing import Any
@@ -58,7 +56,7 @@ class ApiClaims:
                     users = (user for claim in page["items"] for user in fields.reserved_for(claim))
                     if any(user["uid"] == pod.uid or user["resource"] != "pods" for user in users):  # a PodGroup may include it
                         return False
-        except (ApiUnavailable, ApiRejected):
+        except ApiUnavailable, ApiRejected:
             return False
         return True
 

@@ -3,8 +3,6 @@
 Each claim has one operation at a time. Operations run in worker threads, so they complete even if the caller disconnects.
 """
 
-from __future__ import annotations
-
 import secrets
 import threading
 import uuid
@@ -189,7 +187,7 @@ class PreparedClaims:
             snapshot = self._node_now()
             existing = self._existing(uid, snapshot.inventory)
             return existing is not None and (not existing.is_stale or prepare.is_record_valid(existing, allocation, snapshot))
-        except (NotReady, PreconditionFailed):  # the GPUs are not known yet, or one is missing; `prepare` reports that
+        except NotReady, PreconditionFailed:  # the GPUs are not known yet, or one is missing; `prepare` reports that
             return record is not None and not record.is_stale
 
     def restore_spec(self, uid: ClaimUid) -> bool:

@@ -1,7 +1,5 @@
 """Carries out the plans of `policy` through the API server. It reports by Events, because the log is deleted with the pod."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Callable, Collection
@@ -130,7 +128,7 @@ class TenantEvictor:
         }
         try:
             await self._api.request("POST", f"/api/v1/namespaces/{namespace}/pods/{name}/eviction", body=eviction)
-        except (ApiNotFound, ApiConflict):  # the pod is gone, and another one may have its name
+        except ApiNotFound, ApiConflict:  # the pod is gone, and another one may have its name
             return
         except (ApiUnavailable, ApiRejected) as exc:  # a PodDisruptionBudget responds with 429
             await self._report_obstacle(f"pod {policy.name_of(pod)} cannot be evicted yet: {exc}")

@@ -3,15 +3,13 @@
 Each claim in a call gets its own result: its devices, or the reason why it was rejected.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import replace
 from functools import partial
 from itertools import groupby
 from types import ModuleType
-from typing import Any, TypeVar
+from typing import Any
 
 import structlog
 from grpclib.const import Handler
@@ -40,7 +38,6 @@ from vgpu_state.errors import MalformedInput, NotReady, StorageFailed, Supersede
 from vgpu_state.objects.extensions import ExtensionState
 
 _log = structlog.get_logger()
-_T = TypeVar("_T")
 
 # The sum stays below kubelet's 45 s timeout for a call. After an error, kubelet waits at least a minute before it retries.
 FETCH_S = 26.0  # while the API server is unreachable or slow
@@ -172,7 +169,7 @@ class ClaimCallHandler:
         for pod in _reserved_pods(doc)[:_MAX_EVENT_PODS]:
             self._calls.recorder.pod(pod, Reason.PREPARE_REFUSED, str(error))
 
-    async def _retry_until(self, query: Callable[[], Awaitable[_T]], timeout_message: str, *, deadline_s: float) -> _T:
+    async def _retry_until[T](self, query: Callable[[], Awaitable[T]], timeout_message: str, *, deadline_s: float) -> T:
         """Awaits `query`, and retries while it raises NotReady. `deadline_s` is the deadline, on the event loop's clock.
 
         Raises:
@@ -181,7 +178,7 @@ class ClaimCallHandler:
         left_s = max(deadline_s - asyncio.get_running_loop().time(), 0.0)
         last = ""
 
-        async def attempt() -> _T:
+        async def attempt() -> T:
             nonlocal last
             try:
                 return await query()

@@ -5,8 +5,6 @@ GPU errors. After `LEASE_S`, kubelet then treats the devices' health as unknown,
 v1alpha1 are the same.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncGenerator, Callable
@@ -69,7 +67,7 @@ class HealthReports:
         self._repeat_s = repeat_s
         self.open = ConnectionLimiter(ConcurrencyLimit(of_all=MAX_STREAMS, of_group=MAX_STREAMS))
 
-    async def all(self) -> AsyncGenerator[Report, None]:
+    async def all(self) -> AsyncGenerator[Report]:
         """Yields reports indefinitely. A slow reader skips the intermediate ones."""
         last_sent: Report | None = None
         while True:

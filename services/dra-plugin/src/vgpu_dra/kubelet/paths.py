@@ -5,8 +5,6 @@ sockets.
 Source: k8s.io/dynamic-resource-allocation, kubeletplugin/draplugin.go.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os
@@ -89,7 +87,7 @@ def socket_uid(pod_uid: str) -> PodUid:
 def _uids(folder: Path, *, before: str, after: str) -> Iterator[PodUid]:
     try:
         names = os.listdir(folder)  # every Prepare runs this, and glob() takes several times as long
-    except (FileNotFoundError, NotADirectoryError, PermissionError):
+    except FileNotFoundError, NotADirectoryError, PermissionError:
         return
     for name in names:
         if name.startswith(before) and name.endswith(after):

@@ -1,20 +1,16 @@
 """Retries transient errors within one call from kubelet, because kubelet itself retries only after a minute or more."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from vgpu_daemon import backoff
 from vgpu_state.errors import VgpuError
 
-_T = TypeVar("_T")
 _FIRST_S = 0.25
 _LONGEST_S = 2.0  # most transient errors last only seconds
 
 
-async def retry_transient(act: Callable[[], Awaitable[_T]], *, over: tuple[type[VgpuError], ...], for_s: float) -> _T:
+async def retry_transient[T](act: Callable[[], Awaitable[T]], *, over: tuple[type[VgpuError], ...], for_s: float) -> T:
     """Awaits `act`, and retries with backoff while it raises one of the errors in `over`.
 
     The last attempt starts within `for_s` seconds from now, and its error is raised.

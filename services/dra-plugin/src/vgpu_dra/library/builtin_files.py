@@ -1,7 +1,5 @@
 """Installs the built-in enforcement library on the node, and repairs its files. It leaves those of the external library alone."""
 
-from __future__ import annotations
-
 import glob
 import hashlib
 import mmap
@@ -78,7 +76,7 @@ class BuiltinFiles:
         """
         try:
             content = _encode_front(driver, _identity(os.stat(driver)))
-        except (OSError, ValueError, MalformedInput):  # mmap raises ValueError for an empty file
+        except OSError, ValueError, MalformedInput:  # mmap raises ValueError for an empty file
             return False
         file = NodeFile(path=self._agent.mounted_front, content=content, mode=0o755)
         with self._lock:

@@ -3,8 +3,6 @@
 Source: elf(5).
 """
 
-from __future__ import annotations
-
 import mmap
 import struct
 from collections.abc import Mapping, Sequence
@@ -62,7 +60,7 @@ def read_functions(library: bytes | mmap.mmap) -> list[str] | None:
             if kind == _GLOBAL_FUNCTION and section
         ]
         return [library[start : library.find(b"\0", start)].decode("latin-1") for start in starts]
-    except (struct.error, ValueError, IndexError, OverflowError):
+    except struct.error, ValueError, IndexError, OverflowError:
         return None
 
 

@@ -4,8 +4,6 @@ registry receives the registration sockets. A standby dra-plugin receives them t
 kubelet, nri-plugin and registry. So clients stay queued in them during a restart.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket
@@ -108,7 +106,7 @@ class HandoverService:
 
 
 @asynccontextmanager
-async def receiving_sockets(places: Mapping[Path, OpenSockets]) -> AsyncGenerator[None, None]:
+async def receiving_sockets(places: Mapping[Path, OpenSockets]) -> AsyncGenerator[None]:
     """Receives the sockets that the active dra-plugin hands over at these paths, for the duration of the block.
 
     The currently open sockets are received before the block starts. On exit, everything that was sent has been read.

@@ -1,11 +1,8 @@
 """Reads and writes this node's ResourceSlices at the API server."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
-from typing import TypeVar
 
 from vgpu_dra.slices.policy import features, other_stacks
 from vgpu_dra.slices.policy.features import Release
@@ -28,8 +25,6 @@ from vgpu_kube.optional_apis import KARPENTER
 from vgpu_state import ids
 from vgpu_state.errors import MalformedInput
 from vgpu_state.ids import NodeName
-
-_T = TypeVar("_T")
 
 _NUMBER_FORM = re.compile(r"(\d{1,4})\+?\Z", re.ASCII)  # some vendors add a plus to the number
 _RELEASE_FORM = re.compile(r"v(\d{1,4})\.(\d{1,4})\.(\d{1,4})(?!\d)", re.ASCII)  # vendors add "-eks-1a2b3c4" or "+k3s1"
@@ -82,7 +77,7 @@ class ApiSlices:
         """All slices of this node as they are now, not from a cache of the API server."""
         return _parsed(await self._api.request("GET", _PATH, query=self._selector), parse_list)
 
-    async def watch(self, resource_version: str, *, timeout_s: float) -> AsyncGenerator[tuple[str, str], None]:
+    async def watch(self, resource_version: str, *, timeout_s: float) -> AsyncGenerator[tuple[str, str]]:
         """Yields the type and resourceVersion of each event since `resource_version`. A BOOKMARK means that nothing changed."""
         query = {**self._selector, "resourceVersion": resource_version, "allowWatchBookmarks": "true"}
         async with aclosing(self._api.watch(_PATH, query=query, timeout_s=timeout_s)) as events:
@@ -133,7 +128,7 @@ def _number(text: str) -> int:
     return int(match[1])
 
 
-def _parsed(document: Document, parse: Callable[[JsonObject], _T]) -> _T:
+def _parsed[T](document: Document, parse: Callable[[JsonObject], T]) -> T:
     try:
         return parse(JsonObject(doc=document))
     except MalformedInput as exc:

@@ -4,8 +4,6 @@ Only this module and its parts `live_files`, `pod_lists`, `reported`, `spec_file
 the files and the order of the steps, and makes no decisions. `claims.policy.recovery` handles what a crash leaves behind.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Callable, Iterable
@@ -321,5 +319,5 @@ def _open_registration(partition: PurePosixPath) -> Listener:
 def _names(path: Path) -> list[str]:
     try:
         return os.listdir(path)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []

@@ -7,8 +7,6 @@ for the driver would need a second ID. kubelet keeps a claim's IDs, and after a 
 Source: container-device-interface, pkg/cdi/cache.go.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
@@ -103,7 +101,7 @@ def decode_shared_spec(raw: bytes) -> SharedSpec:
         document = json.loads(raw)
         for device in document.pop("devices"):
             by_claim.setdefault(claim_file.claim_of_device(device["name"]), []).append(_encode(device))
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError:
         return SharedSpec()
     return SharedSpec(head=_encode(document), devices={uid: b",".join(devices) for uid, devices in by_claim.items()})
 

@@ -3,8 +3,6 @@
 A part of `ClaimsTree`. Several threads use it at once.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 from collections.abc import Callable, Iterator
@@ -58,7 +56,7 @@ def _users_of(entry: PurePosixPath) -> Iterator[Binding | PodRef]:
     """The bindings in the directory of a partition or a claim, and the pod of an eager claim. Unreadable files are left out."""
     try:
         names = os.listdir(entry)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return
     folders = [entry] if layout.BINDING in names else [entry / name for name in names if name != layout.RECORD]
     for folder in folders:

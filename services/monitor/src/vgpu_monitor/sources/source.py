@@ -1,11 +1,8 @@
 """Polls one data source, and keeps its latest value. A source that hangs or fails does not affect the others."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Generic, TypeVar
 
 import structlog
 
@@ -15,20 +12,19 @@ from vgpu_gpus.idle import aligned_pause_s
 from vgpu_state.errors import VgpuError
 
 _log = structlog.get_logger()
-_T = TypeVar("_T")
 
 READ_TIMEOUT_S = 5.0
 _NOT_READ = "it has not been read yet"
 
 
-class Source(Generic[_T]):
+class Source[T]:
     """A polled data source. `value` is None while it is unknown, and `fault` then has the reason.
 
     `name` is its label in metrics. `description` names its data in messages, such as "GPU health". `gaps` returns why the
     last value is incomplete, or "". An incomplete value is used, and `fault` reports the reason.
     """
 
-    def __init__(self, name: str, read: Callable[[], Awaitable[_T]], *, description: str, gaps: Callable[[], str] = str) -> None:
+    def __init__(self, name: str, read: Callable[[], Awaitable[T]], *, description: str, gaps: Callable[[], str] = str) -> None:
         self.name = name
         self._read = read
         self._description = description
@@ -36,7 +32,7 @@ class Source(Generic[_T]):
         self._fault = Fault()
         self._fault.begins(_NOT_READ)
         self._is_wanted = asyncio.Event()
-        self.value: _T | None = None
+        self.value: T | None = None
 
     @property
     def has_been_polled(self) -> bool:
@@ -72,13 +68,13 @@ class Source(Generic[_T]):
             await is_set_within(self._is_wanted, aligned_pause_s(asyncio.get_running_loop().time(), every_s))
             self._is_wanted.clear()
 
-    def _take(self, reading: asyncio.Future[_T]) -> None:
+    def _take(self, reading: asyncio.Future[T]) -> None:
         try:
             self._note(reading.result(), self._gaps())
         except (VgpuError, OSError) as exc:
             self._note(None, str(exc))
 
-    def _note(self, value: _T | None, reason: str) -> None:
+    def _note(self, value: T | None, reason: str) -> None:
         self.value = value
         if not reason:
             self._fault.end()
@@ -86,7 +82,7 @@ class Source(Generic[_T]):
             _log.warning("failed to read source", source=self.name, reason=reason)
 
 
-def threaded(name: str, read: Callable[[], _T], *, description: str, gaps: Callable[[], str] = str) -> Source[_T]:
+def threaded[T](name: str, read: Callable[[], T], *, description: str, gaps: Callable[[], str] = str) -> Source[T]:
     """Returns a source that calls `read` on its own thread. The call may block forever, and shutdown does not wait for it."""
     executor = ThreadPoolExecutor(1, thread_name_prefix=name)
     return Source(name, lambda: asyncio.wrap_future(executor.submit(read)), description=description, gaps=gaps)

@@ -5,8 +5,6 @@ path component, and what is mounted there. So the mount table is read first, bec
 forever. Then each path component is opened separately, without following links.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import struct
@@ -54,7 +52,7 @@ class VirtualMemoryLedgers:
                 used_bytes |= {(container, index): used for index, used in self._read(pid, indexes).items()}
             except _AccessDenied:
                 denied.append(container)
-            except (OSError, LedgerUnusable):
+            except OSError, LedgerUnusable:
                 continue
         self._denied = denied
         return used_bytes

@@ -6,14 +6,11 @@ bindings, so that a slow disk delays registrations and nothing else. The PID lis
 them, and no registration must wait for that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 from vgpu_registry.containers.bindings_tree import BindingsTree
 from vgpu_registry.containers.tenants import Tenants
@@ -24,7 +21,6 @@ from vgpu_state.ids import RuntimeId
 from vgpu_state.layout import Layout
 from vgpu_state.reader import read_file
 
-_T = TypeVar("_T")
 _MAX_LIST_BYTES = 64 << 10
 
 
@@ -96,7 +92,7 @@ class Index:
         loop = asyncio.get_running_loop()
         return await loop.run_in_executor(self._list_executor, lambda: list(map(self._recorded_pids, partitions)))
 
-    async def _in_thread(self, read: Callable[[], _T]) -> _T:
+    async def _in_thread[T](self, read: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, read)
 
     def _find(self, runtime_id: RuntimeId, *, likely: Sequence[PartitionRef], requested_ns: int) -> BoundPartition | None:

@@ -1,13 +1,10 @@
 """Reads /proc and cgroups in threads of its own, so that the event loop never blocks and no container delays the others."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from vgpu_daemon.kernel.procfs import Procfs
 from vgpu_registry import policy
@@ -15,7 +12,6 @@ from vgpu_registry.held_calls import MAX_CONCURRENT_READS, MAX_WAITING, QueueFul
 from vgpu_registry.policy import Caller, Denied, NotYet, Parent, ProcessSnapshot
 from vgpu_state.claims import Binding
 
-_T = TypeVar("_T")
 _WORKERS = 4  # reading one process takes some 0.1 ms; more threads would only wait for the interpreter lock
 
 
@@ -86,7 +82,7 @@ class Processes:
             if not limiter.calls:
                 del self._limiters[pid]
 
-    async def _in_thread(self, read: Callable[[], _T]) -> _T:
+    async def _in_thread[T](self, read: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, read)
 
     def _snapshot(self, pid: int) -> ProcessSnapshot:

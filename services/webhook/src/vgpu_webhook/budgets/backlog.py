@@ -8,13 +8,11 @@ A controller tries again when one of its pods changes, and otherwise backs off f
 are retried from here once their next pod would be admitted. Argo Workflows retries every few seconds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import structlog
 
@@ -32,8 +30,6 @@ _log = structlog.get_logger()
 _POLL_S = 2.0  # The Job controller takes a second to react to a retry.
 _LONGEST_BACKOFF_S = 1000.0
 _UNSEEN_S = 3.0  # An admitted pod that the watch has not shown by then was probably rejected by something else.
-
-_K = TypeVar("_K")
 
 
 class _Reviewed(NamedTuple):
@@ -117,7 +113,7 @@ class Backlog:
             del unseen[uid]
 
 
-def _drop_older(by_namespace: dict[str, dict[_K, _Reviewed]], age_s: float) -> dict[str, dict[_K, _Reviewed]]:
+def _drop_older[K](by_namespace: dict[str, dict[K, _Reviewed]], age_s: float) -> dict[str, dict[K, _Reviewed]]:
     oldest_s = time.monotonic() - age_s
     return {
         namespace: recent

@@ -1,7 +1,5 @@
 """Keeps a queue of the waiting pods of each namespace, and says whether it is a pod's turn."""
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Callable, Mapping
@@ -121,7 +119,7 @@ class Queues:
             if name not in sizes or sizes[name][0] is not template:
                 try:
                     sizes[name] = template, self._amount_of({"spec": self._cluster.claim_spec(template["spec"]["spec"])})
-                except (MalformedInput, NotReady):
+                except MalformedInput, NotReady:
                     return None
             total += sizes[name][1]
         return total

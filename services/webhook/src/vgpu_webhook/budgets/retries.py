@@ -6,8 +6,6 @@ replica does this on its own: the pod's resourceVersion lets only one of them wr
 Source: kubernetes, pkg/controller/resourceclaim/controller.go
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from contextlib import suppress
@@ -91,7 +89,7 @@ class Retries:
         """Annotates the pod. If that has no effect, its queue returns it again."""
         try:
             await request_retry(self._api, f"/api/v1/namespaces/{namespace}/pods/{pod.name}", str(pod.version))
-        except (ApiConflict, ApiNotFound):
+        except ApiConflict, ApiNotFound:
             pass  # Any other change of the pod has the same effect.
         except (ApiUnavailable, ApiRejected) as exc:
             if self._fault.begins(str(exc.status) if isinstance(exc, ApiRejected) else "unreachable"):

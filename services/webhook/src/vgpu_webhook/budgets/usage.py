@@ -6,14 +6,11 @@ claims that bypassed the webhook leave no trace in the Lease, so each decision a
 server's.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 from urllib.parse import quote
 
 from vgpu_kube import fields
@@ -42,7 +39,6 @@ from vgpu_webhook.cluster.view import ClusterView
 
 _MOST_LISTED = 200
 
-_T = TypeVar("_T")
 
 AmountOf = Callable[[Document], Amount]
 
@@ -243,9 +239,9 @@ def observe(document: Document, amount_of: AmountOf) -> ObservedClaim:
     return ObservedClaim(claim=claim, origin=read_origin(document), unknown=unknown)
 
 
-async def _list(api: KubeApi, path: str, query: dict[str, str], read: Callable[[Document], _T]) -> tuple[list[_T], int]:
+async def _list[T](api: KubeApi, path: str, query: dict[str, str], read: Callable[[Document], T]) -> tuple[list[T], int]:
     """The objects, and the version of the newest. A watch reaches that at once, but the list's own only with a bookmark."""
-    objects, version = list[_T](), 0
+    objects, version = list[T](), 0
     async with aclosing(api.pages(path, query=query)) as pages:
         async for page in pages:
             objects += map(read, page["items"])

@@ -4,13 +4,10 @@ All replicas decide by the same Lease, and only one of them can change a given v
 where no tenant can change it. The tenant's namespace owns it, so both are deleted together.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import TypeVar
 
 from vgpu_kube.connection import Document, KubeApi
 from vgpu_kube.errors import ApiConflict, ApiNotFound
@@ -18,8 +15,6 @@ from vgpu_state import driver
 
 _ANNOTATION = f"{driver.NAME}/reservations"
 _TOLERANCE_S = 60.0  # for the clocks of several API servers
-
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,9 +83,9 @@ class Leases:
         return Lease(name=name, owner=owner, version=stored["resourceVersion"]), reservations
 
 
-async def read_with_namespace(
-    api: KubeApi, name: str, cached: Document | None, read: Callable[[Document], Awaitable[_T]]
-) -> tuple[Document, _T]:
+async def read_with_namespace[T](
+    api: KubeApi, name: str, cached: Document | None, read: Callable[[Document], Awaitable[T]]
+) -> tuple[Document, T]:
     """Returns the current Namespace object, and what `read` returns for it, such as its Lease.
 
     `read` may depend only on the name and the UID. Both requests are concurrent, unless `cached` is None or has an earlier UID.

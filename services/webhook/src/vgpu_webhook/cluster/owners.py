@@ -1,7 +1,5 @@
 """Reads the pod for which Kubernetes generates a claim. The webhook has no cache of all pods."""
 
-from __future__ import annotations
-
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiRejected, ApiUnavailable
 from vgpu_webhook.admission import Document
@@ -11,6 +9,6 @@ async def find_pod(api: KubeApi, namespace: str, owner: Document) -> Document | 
     """Returns the pod of an owner reference. None if it does not exist, or cannot be read now."""
     try:
         pod = await api.request("GET", f"/api/v1/namespaces/{namespace}/pods/{owner['name']}")
-    except (ApiUnavailable, ApiRejected):
+    except ApiUnavailable, ApiRejected:
         return None
     return pod if pod["metadata"]["uid"] == owner["uid"] else None

@@ -1,7 +1,5 @@
 """The cache of the cluster's objects, which the admission handlers read without a request to the API server."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any
 
@@ -113,7 +111,7 @@ class ClusterView:
                 await self.api.request("GET", f"{_DEVICES}/deviceclasses/{name}")
             except ApiNotFound:
                 return False
-            except (ApiUnavailable, ApiRejected):
+            except ApiUnavailable, ApiRejected:
                 pass  # an unknown state causes no warning
         return True
 

@@ -4,8 +4,6 @@ Packing would return the successor of an evicted pod to the same node, so the de
 that successor unpacked would end the loop too, but every rollout would still lose running pods, and then its packing.
 """
 
-from __future__ import annotations
-
 from vgpu_kube import fields
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiRejected, ApiUnavailable
@@ -23,7 +21,7 @@ async def validate_eviction(api: KubeApi, review: Review) -> AdmissionResponse:
     """Denies the eviction of a packed pod. The entry's match condition selects the evictions that only spread pods."""
     try:
         pod = await api.request("GET", f"/api/v1/namespaces/{review.namespace}/pods/{review.object['metadata']['name']}")
-    except (ApiUnavailable, ApiRejected):
+    except ApiUnavailable, ApiRejected:
         return AdmissionResponse()  # the entry fails open too
     is_packed = fields.labels(pod).get(LABEL) == NodePolicy.BINPACK.value
     return AdmissionResponse(errors=(_PACKED,) if is_packed else ())

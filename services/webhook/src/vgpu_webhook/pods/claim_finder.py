@@ -1,7 +1,5 @@
 """Finds the claims that a pod uses, and the pods that have a claim."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from itertools import islice
@@ -72,7 +70,7 @@ class ClaimFinder:
     async def _pod(self, pod: PodRef) -> Document | None:
         try:
             document = await self._api.request("GET", f"/api/v1/namespaces/{pod.namespace}/pods/{pod.name}")
-        except (ApiUnavailable, ApiRejected):
+        except ApiUnavailable, ApiRejected:
             return None
         metadata = document["metadata"]
         is_going = metadata["uid"] != pod.uid or "deletionTimestamp" in metadata or fields.has_terminated(document)

@@ -7,8 +7,6 @@ This does not watch for later rejections. While the API server cannot reach the 
 controller's few workers until it times out, and so delay workloads without GPUs.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import aclosing
@@ -60,7 +58,7 @@ class Recovery:
                 return False
             await request_retry(self._api, workload.path, document["metadata"]["resourceVersion"])
             _log.info("workload with rejected pods retried", path=workload.path)
-        except (ApiConflict, ApiUnavailable):
+        except ApiConflict, ApiUnavailable:
             pass
         except ApiNotFound:
             return False
@@ -84,7 +82,7 @@ class Recovery:
                 async with aclosing(self._api.pages("/api/v1/events", query={"fieldSelector": f"reason={reason}"})) as pages:
                     async for page in pages:
                         subjects.update(filter(None, map(read_subject, page.get("items") or ())))
-            except (ApiUnavailable, ApiExpired):
+            except ApiUnavailable, ApiExpired:
                 await asyncio.sleep(next(pauses_s))
             else:
                 return subjects

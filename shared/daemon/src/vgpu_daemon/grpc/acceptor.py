@@ -3,8 +3,6 @@
 A connection that is not accepted yet waits in the kernel's backlog of that socket, and does not count against any limit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable
@@ -77,7 +75,7 @@ class Acceptor:
             return
         try:
             client, _ = self._listener.accept()
-        except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+        except BlockingIOError, InterruptedError, ConnectionAbortedError:
             return
         except OSError as exc:
             _log.warning("cannot accept connections", socket=self.name, error=exc.strerror, again_in_s=_RETRY_S)

@@ -4,13 +4,11 @@ One deadline covers the connection and the call. The operation's id is sent alon
 error that the other process raised.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from types import TracebackType
-from typing import Any, Self, TypeVar, cast
+from typing import Any, Self, cast
 
 from grpclib.client import Channel, UnaryUnaryMethod
 from grpclib.const import Status
@@ -23,9 +21,6 @@ from vgpu_daemon.grpc.isolated import run_isolated
 from vgpu_daemon.grpc.streams import reject_short_reads
 from vgpu_daemon.waiting import is_set_within
 from vgpu_state.errors import NotReady
-
-_RequestT = TypeVar("_RequestT")
-_ResponseT = TypeVar("_ResponseT")
 
 # Short, because a restarted peer may be back at any moment, and a failed connection attempt costs only 0.1 ms.
 REDIAL_PAUSE_S = 0.2
@@ -92,7 +87,9 @@ class PeerSocket:
         """
         return await is_set_within(self._channel.ended, within_s)
 
-    async def call(self, route: str, request: _RequestT, response_type: type[_ResponseT], *, deadline_s: float) -> _ResponseT:
+    async def call[RequestT, ResponseT](
+        self, route: str, request: RequestT, response_type: type[ResponseT], *, deadline_s: float
+    ) -> ResponseT:
         """Calls the method at `route` and returns the peer's response.
 
         If the connection breaks, the call is made once more, because the peer may just have been replaced. So every call must be
@@ -111,15 +108,15 @@ class PeerSocket:
         left_s = max(ends_at_s - asyncio.get_running_loop().time(), 0.0)
         return await self._call_once(route, request, response_type, deadline_s=left_s)
 
-    async def _call_once(
-        self, route: str, request: _RequestT, response_type: type[_ResponseT], *, deadline_s: float
-    ) -> _ResponseT:
+    async def _call_once[RequestT, ResponseT](
+        self, route: str, request: RequestT, response_type: type[ResponseT], *, deadline_s: float
+    ) -> ResponseT:
         method: UnaryUnaryMethod[Any, Any] = UnaryUnaryMethod(self._channel, route, type(request), response_type)
         op_id = context.op_id.get() or context.new_op_id()
         try:
             # Not grpclib's timeout, which begins only when the connection is made, and costs a header and two timers per call.
             # At the deadline the stream is reset, which cancels the peer's handler.
-            response: _ResponseT = await run_isolated(_exchange(method, request, op_id), timeout_s=deadline_s)
+            response: ResponseT = await run_isolated(_exchange(method, request, op_id), timeout_s=deadline_s)
         except (GRPCError, TimeoutError) as exc:
             if isinstance(exc, GRPCError) and exc.status is not Status.DEADLINE_EXCEEDED:
                 raise status.from_grpc(exc) from exc

@@ -4,19 +4,16 @@ When a connection breaks, grpclib cancels the task that runs the call, and turns
 program cancels the same task at that moment, grpclib hides that too: the task keeps running, and awaiting it blocks forever.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from grpclib.exceptions import StreamTerminatedError
 
-_T = TypeVar("_T")
 _CANCEL_GRACE_S = 1.0  # how long a cancelled call may take to finish; after that it is abandoned
 
 
-async def run_isolated(call: Coroutine[Any, Any, _T], *, timeout_s: float | None = None) -> _T:
+async def run_isolated[T](call: Coroutine[Any, Any, T], *, timeout_s: float | None = None) -> T:
     """Runs the call in its own task and returns its result. A cancelled caller always gets its CancelledError.
 
     Raises:

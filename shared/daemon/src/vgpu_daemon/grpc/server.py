@@ -11,8 +11,6 @@ Adds to grpclib 0.4.9:
 grpclib is pinned to this version, because the module uses its private names.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Collection
@@ -187,7 +185,7 @@ class GrpcServer:
                 await handler.func(stream)
             except VgpuError as exc:
                 raise status.to_grpc(exc) from exc
-            except (GRPCError, TimeoutError):
+            except GRPCError, TimeoutError:
                 raise
             except Exception as exc:
                 # The gRPC boundary: a bug must fail this call only.

@@ -1,7 +1,5 @@
 """Reads the debug pages of the active instance, so that a new one can tell the faults of an update from those of the node."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any
@@ -16,6 +14,6 @@ async def read_debug_page(socket_path: Path, name: str) -> dict[str, Any] | None
     """Returns the JSON object at /debug/`name`. None if the instance does not respond with one."""
     try:
         page = json.loads(await client.get(socket_path, f"/debug/{name}", timeout_s=_TIMEOUT_S, max_bytes=_MAX_BYTES))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return page if isinstance(page, dict) else None

@@ -1,7 +1,5 @@
 """Reads SELinux labels, and gives files the label that all containers may use. Does not know which files need it."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -40,7 +38,7 @@ class Relabeling:
             return
         try:
             fd = os.open(name, _DIRECTORY | os.O_NOFOLLOW)
-        except (FileNotFoundError, NotADirectoryError):  # also a link
+        except FileNotFoundError, NotADirectoryError:  # also a link
             return
         except OSError as exc:
             self.errors[path] = exc

@@ -4,11 +4,8 @@ NVIDIA's device plugin has the same ones, so that a node can change from one to 
 Source: k8s-device-plugin, cmd/mps-control-daemon/mps/root.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import PurePath, PurePosixPath
-from typing import TypeVar
 
 from vgpu_state.files.mps_paths import ENV_PIPES as ENV_PIPES
 from vgpu_state.files.mps_paths import ROOT as ROOT
@@ -17,8 +14,6 @@ from vgpu_state.files.mps_paths import marker as marker
 from vgpu_state.files.mps_paths import pipes as pipes
 from vgpu_state.files.mps_paths import plans as plans
 from vgpu_state.files.mps_paths import record as record
-
-_P = TypeVar("_P", bound=PurePath)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,10 +32,10 @@ def client_paths(resource: str, *, host_root: PurePosixPath) -> ClientPaths:
     )
 
 
-def logs(root: _P, resource: str) -> _P:
+def logs[P: PurePath](root: P, resource: str) -> P:
     return root / resource / "log"
 
 
-def shared_memory(root: _P) -> _P:
+def shared_memory[P: PurePath](root: P) -> P:
     """The file system through which the daemons and their clients share memory."""
     return root / "shm"

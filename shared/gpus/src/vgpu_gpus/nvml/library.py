@@ -7,15 +7,13 @@ A library is never unloaded, because a thread may hang in it forever. It is load
 version has another path. After a reload of the same version the loaded code still fits, and a new session is enough.
 """
 
-from __future__ import annotations
-
 import ctypes
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pynvml
 import structlog
@@ -26,7 +24,6 @@ from vgpu_state.errors import NotReady
 from vgpu_state.objects.driver_faults import DriverFault
 
 _log = structlog.get_logger()
-_T = TypeVar("_T")
 
 # A borrower's call takes about 0.5 s. One that takes much longer hangs.
 _RETURN_S = 2.0
@@ -74,7 +71,7 @@ def is_unavailable(error: pynvml.NVMLError) -> bool:
     return error.value in _UNAVAILABLE
 
 
-def query_optional(ask: Callable[[], _T]) -> _T | None:
+def query_optional[T](ask: Callable[[], T]) -> T | None:
     """Runs an optional NVML query. Returns None for any error that does not mean a lost GPU or driver.
 
     Raises:
@@ -88,7 +85,7 @@ def query_optional(ask: Callable[[], _T]) -> _T | None:
         return None
 
 
-def query_deprecated(ask: Callable[[], _T], *, successor: Callable[[], _T]) -> _T | None:
+def query_deprecated[T](ask: Callable[[], T], *, successor: Callable[[], T]) -> T | None:
     """Runs an optional query that NVML has deprecated, or its successor if the driver has removed it.
 
     The deprecated one comes first, because older drivers lack the successor.
@@ -97,7 +94,7 @@ def query_deprecated(ask: Callable[[], _T], *, successor: Callable[[], _T]) -> _
         NVMLError: the GPU or the driver is lost.
     """
 
-    def query_either() -> _T:
+    def query_either() -> T:
         try:
             return ask()
         except pynvml.NVMLError as exc:
@@ -108,7 +105,7 @@ def query_deprecated(ask: Callable[[], _T], *, successor: Callable[[], _T]) -> _
     return query_optional(query_either)
 
 
-def query_if_supported(ask: Callable[[], _T]) -> _T | None:
+def query_if_supported[T](ask: Callable[[], T]) -> T | None:
     """Runs an NVML query. Returns None if this GPU or driver does not support it, and raises any other error."""
     try:
         return ask()
@@ -147,12 +144,12 @@ class NvmlLibrary:
         """The number of the latest session."""
         return self._session
 
-    def read_once(self, query: Callable[..., _T], *arguments: object, gpu: str = "") -> _T:
+    def read_once[T](self, query: Callable[..., T], *arguments: object, gpu: str = "") -> T:
         """Runs a query whose result cannot change within a session, until it has succeeded. `gpu` is the UUID of its subject."""
         constants = self._constants  # another thread may open a new session meanwhile
         if (query, gpu) not in constants:
             constants[query, gpu] = query(*arguments)
-        result: _T = constants[query, gpu]
+        result: T = constants[query, gpu]
         return result
 
     def open(self) -> None:

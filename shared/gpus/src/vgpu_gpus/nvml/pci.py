@@ -1,7 +1,5 @@
 """Reads the GPUs' PCI attributes and the driver's state from sysfs. Source: Documentation/ABI/testing/sysfs-bus-pci."""
 
-from __future__ import annotations
-
 import glob
 import re
 from pathlib import Path
@@ -29,7 +27,7 @@ def numa_node(device: str, *, sys_root: Path) -> int | None:
     """The NUMA node of the device's slot. None where the kernel knows none, which it writes as -1."""
     try:
         number = int((sys_root / "bus/pci/devices" / device / "numa_node").read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return number if number >= 0 else None
 

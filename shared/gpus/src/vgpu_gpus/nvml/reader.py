@@ -1,7 +1,5 @@
 """Polls all GPUs through NVML. A poll may block forever, so `vgpu_gpus.watch.InventoryCache` runs it on its own thread."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -132,7 +130,7 @@ class NvmlReader:
                     return False
                 health.read_memory(handle)  # the liveness check
                 return bool(mig.is_partitioned(handle)) == gpu.is_mig and health.read(handle) == reading
-        except (pynvml.NVMLError, NotReady):
+        except pynvml.NVMLError, NotReady:
             return False
 
     def _search_if_missing(self, snapshot: GpuSnapshot) -> None:

@@ -1,27 +1,23 @@
 """Reads each GPU that NVML counts, except those that a poll skips."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import pynvml
 
 from vgpu_gpus.nvml.library import NvmlLibrary, text
 from vgpu_state.errors import VgpuError
 
-_T = TypeVar("_T")
 
-
-class GpuScan(Generic[_T]):
+class GpuScan[T]:
     """Keeps each GPU's last result, to return it while the GPU is skipped. For use by one thread."""
 
     def __init__(self, library: NvmlLibrary) -> None:
         self._library = library
-        self._last: list[tuple[str, _T]] = []  # with the UUID, by NVML's index
+        self._last: list[tuple[str, T]] = []  # with the UUID, by NVML's index
         self._session: int | None = None  # of `_last`; None if that is incomplete
 
-    def run(self, read: Callable[[Any, int, str], _T], skipped: Collection[str]) -> tuple[list[_T], list[str]]:
+    def run(self, read: Callable[[Any, int, str], T], skipped: Collection[str]) -> tuple[list[T], list[str]]:
         """Returns the results in NVML's order, and a message for each GPU that fails. `read` takes a handle, index and UUID.
 
         No GPU is skipped in a new session, or after one has failed, because the cause may affect all.
@@ -42,7 +38,7 @@ class GpuScan(Generic[_T]):
         return [result for _, result in self._last], failures
 
 
-def _read_gpu(index: int, read: Callable[[Any, int, str], _T]) -> tuple[str, _T]:
+def _read_gpu[T](index: int, read: Callable[[Any, int, str], T]) -> tuple[str, T]:
     handle = pynvml.nvmlDeviceGetHandleByIndex(index)
     uuid = text(pynvml.nvmlDeviceGetUUID(handle))
     return uuid, read(handle, index, uuid)

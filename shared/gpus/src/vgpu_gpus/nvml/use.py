@@ -1,14 +1,12 @@
 """Reads the current usage of the GPUs and their processes from NVML. A poll may block forever."""
 
-from __future__ import annotations
-
 import operator
 import time
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import pynvml
 
@@ -20,8 +18,6 @@ from vgpu_gpus.setup.file import StatusFile
 from vgpu_gpus.use import GpuMemory, GpuSample, MigSample, ProcessUsage
 from vgpu_state.errors import NotReady
 from vgpu_state.usage import PhysicalGpuUsage
-
-_T = TypeVar("_T")
 
 _QUERY_TIMEOUT_S = 5.0
 _FIRST_SPAN_US = 5_000_000
@@ -120,16 +116,16 @@ class ProcessQuery:
         """Returns the GPU's compute mode, or "" if it is the default or unknown. Raises as `processes` does."""
         return self._query(uuid, lambda gpu: _COMPUTE_MODES.get(query_optional(lambda: pynvml.nvmlDeviceGetComputeMode(gpu)), ""))
 
-    def _query(self, uuid: str, read: Callable[[Any], _T | None]) -> _T:
+    def _query[T](self, uuid: str, read: Callable[[Any], T | None]) -> T:
         if self._overdue is None or self._overdue.done():  # callers do not queue behind a call that hangs
-            query: Future[_T] = self._executor.submit(lambda: self._read(uuid, read))
+            query: Future[T] = self._executor.submit(lambda: self._read(uuid, read))
             try:
                 return query.result(_QUERY_TIMEOUT_S)
             except TimeoutError:
                 self._overdue = query
         raise NotReady(f"NVML has not responded for more than {_QUERY_TIMEOUT_S:g} s")
 
-    def _read(self, uuid: str, read: Callable[[Any], _T | None]) -> _T:
+    def _read[T](self, uuid: str, read: Callable[[Any], T | None]) -> T:
         try:
             with self._library.borrowed():
                 result = read(pynvml.nvmlDeviceGetHandleByUUID(uuid))

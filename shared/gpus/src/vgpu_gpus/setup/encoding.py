@@ -3,17 +3,14 @@
 So renaming a field changes the format. Unknown keys are ignored, and a missing key is allowed where the field has a default.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import MISSING, asdict, fields, is_dataclass
 from functools import cache
 from types import NoneType
-from typing import Any, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, get_args, get_origin, get_type_hints
 
 from vgpu_state.jsonshape import FieldError, ShapeError
 
-_T = TypeVar("_T")
 _SCHEMA = 1
 
 
@@ -21,7 +18,7 @@ def encode(value: Any) -> bytes:  # Any: a dataclass
     return json.dumps({"schema": _SCHEMA, **asdict(value)}, separators=(",", ":"), default=sorted).encode()
 
 
-def decode(kind: type[_T], raw: bytes) -> _T:
+def decode[T](kind: type[T], raw: bytes) -> T:
     """The value that `encode` was given.
 
     Raises:
@@ -33,7 +30,7 @@ def decode(kind: type[_T], raw: bytes) -> _T:
         raise ShapeError(f"invalid JSON: {exc}") from exc
     if not isinstance(doc, dict) or doc.get("schema") != _SCHEMA:
         raise ShapeError(f"expected an object with schema {_SCHEMA}")
-    value: _T = _decode(kind, doc, "")
+    value: T = _decode(kind, doc, "")
     return value
 
 

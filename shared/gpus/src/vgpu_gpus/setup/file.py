@@ -4,8 +4,6 @@ A file that is old, gone or corrupt never removes a device: instances outlive gp
 readings expire, and `fault` reports why.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Mapping
 from dataclasses import replace
@@ -81,7 +79,7 @@ class StatusFile:
                 if (version := _version(self._events_path)) != self._events[0]:
                     log = encoding.decode(EventLog, self._events_path.read_bytes())
                     self._events = (version, log if log.boot_id == procfs.boot_id(self._proc_root) else None)
-            except (OSError, ShapeError):
+            except OSError, ShapeError:
                 self._events = ((), None)
             return self._events[1]
 

@@ -1,7 +1,5 @@
 """One GPU as gpu-setup uses it through NVML. NVML's errors are translated here into those of `vgpu_state.errors`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -90,7 +88,7 @@ class ManagedGpu:
         with translated(what):
             try:
                 marks.mark(self._capabilities, pynvml.nvmlGpuInstanceGetInfo(handle).id)
-            except (pynvml.NVMLError, NotReady):
+            except pynvml.NVMLError, NotReady:
                 pynvml.nvmlGpuInstanceDestroy(handle)  # without the mark, only this handle proves that it is ours
                 raise
             instances.create_compute_instance(handle)

@@ -4,8 +4,6 @@ No two clocks are compared: each replica measures durations on its own. As with 
 the leader has already sent can still arrive later.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
@@ -85,7 +83,7 @@ class Election:
                     try:
                         if not await self._attempt():
                             return "another replica has taken over"
-                    except (ApiUnavailable, ApiRejected):
+                    except ApiUnavailable, ApiRejected:
                         await asyncio.sleep(_RETRY_S)
                     else:
                         renewed_s = began_s

@@ -1,12 +1,9 @@
 """Caches all objects of one kind by namespace and name, with a list and a watch."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import aclosing, suppress
-from typing import Generic, TypeVar
 from urllib.parse import quote
 
 import structlog
@@ -23,14 +20,13 @@ _log = structlog.get_logger()
 Key = tuple[str, str]
 """The namespace, "" for an object without one, and the name."""
 
-T = TypeVar("T")
 
 _WATCH_S, _RECOVERY_WATCH_S = 300.0, 3.0
 _FIRST_RETRY_S, _LONGEST_RETRY_S = 0.2, 10.0
 _STALLED_S = 0.2
 
 
-class WatchCache(Generic[T]):
+class WatchCache[T]:
     """The objects at `path`, such as `/apis/resource.k8s.io/v1/resourceclaims`.
 
     `keep` reduces each document to the value that is cached. `fields` and `labels` are selectors for the objects.
@@ -76,7 +72,7 @@ class WatchCache(Generic[T]):
         path = f"{group}/namespaces/{quote(namespace, safe='')}/{resource}/{quote(name, safe='')}"
         try:
             return self._keep(await self._api.request("GET", path))
-        except (ApiUnavailable, ApiRejected):
+        except ApiUnavailable, ApiRejected:
             return None
 
     def __iter__(self) -> Iterator[T]:
@@ -162,7 +158,7 @@ class WatchCache(Generic[T]):
             self._on_change(key, before, now)
 
 
-class VersionedWatchCache(WatchCache[T]):
+class VersionedWatchCache[T](WatchCache[T]):
     """A cache that also knows up to which resourceVersion it has all changes. `listeners` are called like `on_change`.
 
     Resource versions of one resource are ordered as integers. Source: Kubernetes KEP-5504

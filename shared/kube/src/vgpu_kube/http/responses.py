@@ -1,10 +1,7 @@
 """Turns the body of an API server's response into a document or an error."""
 
-from __future__ import annotations
-
 import json
 import re
-import sys
 from collections.abc import Mapping
 from typing import Any
 
@@ -48,7 +45,7 @@ def _message(body: bytes) -> str:
         if body.startswith(protobuf.MAGIC):
             return protobuf.value(protobuf.unwrap(body), _STATUS_MESSAGE).decode(errors="replace")
         return str(json.loads(text)["message"])
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         return text[:200].strip()
 
 
@@ -58,8 +55,8 @@ def _parsed(text: str) -> Any:
         value = json.loads(text)
     except RecursionError:
         return json.loads(_without_deep_values(text))
-    # Newer Pythons parse more levels than recursive Python code can then process.
-    return json.loads(_without_deep_values(text)) if sys.version_info >= (3, 12) and _is_too_deep(text) else value
+    # The parser accepts more levels than recursive Python code can then process.
+    return json.loads(_without_deep_values(text)) if _is_too_deep(text) else value
 
 
 def _is_too_deep(text: str) -> bool:

@@ -3,8 +3,6 @@
 Source: client-go rest/with_retry.go, which also retries a write after a server error.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final
@@ -32,5 +30,5 @@ def _is_from_disruption_budget(body: str | bytes) -> bool:
     """Whether a PodDisruptionBudget has denied an eviction. That is a result, and the caller has other pods to evict."""
     try:
         return any(cause["reason"] == "DisruptionBudget" for cause in json.loads(body)["details"]["causes"])
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         return False

@@ -3,8 +3,6 @@
 The webhook replaces these resources with a claim when the pod is created, so a stored pod has only a record of them.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping
@@ -78,7 +76,7 @@ def read_record(pod: Document, mark: str) -> Mapping[str, Document]:
     """
     try:
         record = json.loads(JsonObject(doc=pod).inner("metadata").inner("annotations").doc.get(mark, "{}"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return record if isinstance(record, dict) and all(isinstance(limits, dict) for limits in record.values()) else {}
 

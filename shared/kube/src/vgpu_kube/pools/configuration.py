@@ -1,11 +1,8 @@
 """Keeps the configuration that the node's label selects in effect. It does not know what a configuration contains."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Collection
 from contextlib import aclosing
-from typing import Generic, TypeVar
 
 import structlog
 
@@ -17,15 +14,14 @@ from vgpu_kube.pools.selection import Selection
 from vgpu_state.errors import MalformedInput, NotReady, VgpuError
 
 _log = structlog.get_logger()
-_T = TypeVar("_T")
 
 _POLL_S = 1.0
 
-LabelSource = Callable[[str], AsyncGenerator[str | VgpuError, None]]
+LabelSource = Callable[[str], AsyncGenerator[str | VgpuError]]
 """The type of `label_watch.watch_label`, given a label's key. It is called when the label is first needed."""
 
 
-class PoolConfiguration(Generic[_T]):
+class PoolConfiguration[T]:
     """The configuration in effect on this node. `value` is its parsed content, and `name` its name if that is known.
 
     After an error, the last valid value stays in effect, even across restarts. Without one, the selection's single file is used,
@@ -34,7 +30,7 @@ class PoolConfiguration(Generic[_T]):
     """
 
     def __init__(
-        self, files: ConfigFiles, selection: Selection, parse: Callable[[bytes], _T], *, on_change: Callable[[], None]
+        self, files: ConfigFiles, selection: Selection, parse: Callable[[bytes], T], *, on_change: Callable[[], None]
     ) -> None:
         self._files = files
         self._selection = selection
@@ -46,7 +42,7 @@ class PoolConfiguration(Generic[_T]):
         self._needs_label = asyncio.Event()
         self._fault = Fault()
         self._is_provisional = False  # the single file stands in for the selected configuration, and is not saved
-        self.value: _T | None = None
+        self.value: T | None = None
         self.name: str | None = None
 
     @property
@@ -103,7 +99,7 @@ class PoolConfiguration(Generic[_T]):
             self.name, self.value, self._is_provisional = name, value, False
         self._on_change()
 
-    def _read_and_save(self, names: Collection[str], label: str | VgpuError) -> tuple[str | None, _T]:
+    def _read_and_save(self, names: Collection[str], label: str | VgpuError) -> tuple[str | None, T]:
         if isinstance(label, VgpuError):
             if names or self._files.read_saved():
                 raise NotReady(f"cannot read the node label {self._selection.label}: {label}")
@@ -131,7 +127,7 @@ class PoolConfiguration(Generic[_T]):
         if self._fault.begins(f"configuration not applied, {self._effect()}: {error}"):
             _log.error("failed to load configuration file", reason=self.fault)
 
-    def _fallback(self, read: Callable[[], bytes | None]) -> _T | None:
+    def _fallback(self, read: Callable[[], bytes | None]) -> T | None:
         try:
             content = read()
             return None if content is None else self._parse(content)

@@ -3,13 +3,10 @@
 A watch without a resourceVersion starts with the object.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
-from typing import TypeVar
 
 from vgpu_daemon import backoff, waiting
 from vgpu_kube.connection import KubeApi
@@ -18,20 +15,18 @@ from vgpu_kube.errors import ApiUnavailable
 from vgpu_state.errors import VgpuError
 from vgpu_state.ids import NodeName
 
-_T = TypeVar("_T")
-
 _WATCH_S = 600.0
 _FIRST_EVENT_S = 10.0
 
 
-async def watch_label(api: KubeApi, node: NodeName, label: str) -> AsyncGenerator[str | VgpuError, None]:
+async def watch_label(api: KubeApi, node: NodeName, label: str) -> AsyncGenerator[str | VgpuError]:
     """Yields the label's value, empty without the label, whenever the Node changes. Yields each error too, and retries."""
     async with aclosing(watch_node(api, node, lambda document: _value(document, label))) as values:
         async for value in values:
             yield value
 
 
-async def watch_node(api: KubeApi, node: NodeName, parse: Callable[[JsonObject], _T]) -> AsyncGenerator[_T | VgpuError, None]:
+async def watch_node[T](api: KubeApi, node: NodeName, parse: Callable[[JsonObject], T]) -> AsyncGenerator[T | VgpuError]:
     """Yields the parsed Node whenever it changes. Yields each error too, and retries."""
     query = {"fieldSelector": f"metadata.name={node}"}
     delays = backoff.delays_s()

@@ -7,14 +7,9 @@ daemon and restored the compute mode. So dra-plugin cannot miss a daemon that is
 Source: k8s-device-plugin, cmd/mps-control-daemon/mps/root.go, for the paths of a resource.
 """
 
-from __future__ import annotations
-
 from pathlib import Path, PurePath, PurePosixPath
-from typing import TypeVar
 
 from vgpu_state.ids import ClaimUid
-
-_P = TypeVar("_P", bound=PurePath)
 
 ROOT = PurePosixPath("/mps")
 """Where our containers and the clients have the host's MPS root, or their part of it, mounted."""
@@ -45,35 +40,35 @@ def claim_of(daemon: str) -> ClaimUid | None:
     return ClaimUid(name.rpartition("-")[0]) if directory == CLAIMS else None
 
 
-def plans(root: _P) -> _P:
+def plans[P: PurePath](root: P) -> P:
     """The file in which device-plugin lists the daemons that should run."""
     return root / "daemons.json"
 
 
-def record(root: _P, resource: str) -> _P:
+def record[P: PurePath](root: P, resource: str) -> P:
     """The file with the plan that a daemon last applied. It exists while its GPUs may be in exclusive mode."""
     return root / resource / "daemon.json"
 
 
-def pipes(root: _P, resource: str) -> _P:
+def pipes[P: PurePath](root: P, resource: str) -> P:
     """The directory in which clients find a daemon. Containers may write here."""
     return root / resource / "pipe"
 
 
-def marker(root: _P, resource: str) -> _P:
+def marker[P: PurePath](root: P, resource: str) -> P:
     """The file that exists from a daemon's first answer with the planned limits until it stops."""
     return root / resource / ".started"
 
 
-def claim_plan(root: _P, daemon: str) -> _P:
+def claim_plan[P: PurePath](root: P, daemon: str) -> P:
     return root / daemon / "plan.json"
 
 
-def claim_error(root: _P, daemon: str) -> _P:
+def claim_error[P: PurePath](root: P, daemon: str) -> P:
     """The file with the reason why the last attempt to start or stop a claim's daemon failed."""
     return root / daemon / "error"
 
 
-def claim_shared_memory(root: _P, daemon: str) -> _P:
+def claim_shared_memory[P: PurePath](root: P, daemon: str) -> P:
     """The /dev/shm of a claim's daemon and its clients."""
     return root / daemon / "shm"

@@ -5,8 +5,6 @@ sorted keys. A version of this software that is older than `min_reader` must not
 that it does not know. Each version of the format only added optional fields, so one decoder reads them all: docs/dev/state.md.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping
@@ -94,7 +92,7 @@ def decode_claim_ref(raw: bytes) -> ClaimRef | None:
     try:
         envelope = json.loads(raw)
         return _claim_ref(jsonshape.mapping(envelope, "payload")) if isinstance(envelope, dict) else None
-    except (ValueError, RecursionError, VgpuError):
+    except ValueError, RecursionError, VgpuError:
         return None
 
 

@@ -3,13 +3,12 @@
 The request is an environment variable. Both sides ignore unknown fields and results, because their versions may differ.
 """
 
-from __future__ import annotations
-
 import json
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict, dataclass, fields
 from enum import StrEnum
-from typing import Any, TypeVar
+from typing import Any
 
 from vgpu_state import jsonshape
 from vgpu_state.files.selftest_log import PREFIX
@@ -216,7 +215,6 @@ class QuestionResult:
 TrialResult = (
     RouteResult | CgroupResult | DeviceResult | LaunchResult | OverheadResult | TimeSliceResult | LibraryResult | QuestionResult
 )
-_T = TypeVar("_T", bound=TrialResult | TrialPlan)
 _NAMES = {
     RouteResult: "route",
     CgroupResult: "cgroup",
@@ -227,7 +225,11 @@ _NAMES = {
     LibraryResult: "library",
     QuestionResult: "question",
 }
-_READERS = {"str": jsonshape.text, "int": jsonshape.whole, "bool": jsonshape.flag}
+_READERS: dict[object, Callable[[dict[str, Any], str], object]] = {
+    str: jsonshape.text,
+    int: jsonshape.whole,
+    bool: jsonshape.flag,
+}
 
 
 def encode_plan(plan: TrialPlan) -> str:
@@ -243,7 +245,7 @@ def encode_trial(result: TrialResult) -> str:
     return f"{PREFIX}{json.dumps({'trial': _NAMES[type(result)], **asdict(result)})}\n"
 
 
-def decode_trials(log: str, kind: type[_T]) -> list[_T]:
+def decode_trials[T: TrialResult | TrialPlan](log: str, kind: type[T]) -> list[T]:
     """The results of one kind in a log. Other output and incomplete lines are ignored."""
     results = []
     for line in log.splitlines():
@@ -261,9 +263,7 @@ def _parse_object(text: str) -> dict[str, Any]:
     return doc
 
 
-def _decode(kind: type[_T], doc: dict[str, Any]) -> _T:
-    values: dict[str, Any] = {
-        field.name: _READERS[str(field.type)](doc, field.name) for field in fields(kind) if field.name in doc
-    }
-    result: _T = kind(**values)
+def _decode[T: TrialResult | TrialPlan](kind: type[T], doc: dict[str, Any]) -> T:
+    values: dict[str, Any] = {field.name: _READERS[field.type](doc, field.name) for field in fields(kind) if field.name in doc}
+    result: T = kind(**values)
     return result

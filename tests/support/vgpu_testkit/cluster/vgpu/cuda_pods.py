@@ -1,7 +1,5 @@
 """Builds workloads that run a Python program with NVIDIA's cuda-bindings."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vgpu_selftest import kernel
@@ -31,7 +29,7 @@ def with_cuda_bindings(document: Object, program: Path, **variables: str) -> Obj
     """The cluster reaches no package index, so the pod mounts the packages of `make nvidia`."""
     document["spec"]["volumes"] = [{"name": "packages", "hostPath": {"path": str(parts.site_packages())}}]
     document["spec"]["containers"][0] |= {
-        "image": "python:3.11-slim",
+        "image": "python:3.14-slim",
         "command": ["python", "-c", program.read_text()],
         "env": [{"name": name, "value": value} for name, value in {"PYTHONPATH": "/packages", **variables}.items()],
         "volumeMounts": [{"name": "packages", "mountPath": "/packages", "readOnly": True}],

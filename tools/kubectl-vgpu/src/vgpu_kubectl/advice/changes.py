@@ -1,7 +1,5 @@
 """Plans the edit that permanently resizes or stops a container, and decides whether it is a command or words. Pure."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterator, Sequence
@@ -347,7 +345,7 @@ def _annotation(pod: Document, key: str) -> Document:
     """Returns the JSON object in an annotation. The pod's owner can write anything there."""
     try:
         value = json.loads(_field(pod["metadata"], "annotations").get(key, ""))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return value if isinstance(value, dict) else {}
 

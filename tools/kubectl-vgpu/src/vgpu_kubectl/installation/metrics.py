@@ -1,10 +1,7 @@
 """Reads the metrics of each node's dra-plugin through the API server's pod proxy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from threading import Event
-from typing import TypeVar
 
 from vgpu_kube.documents import Document
 from vgpu_kubectl.installation.reading import read_installation
@@ -12,9 +9,6 @@ from vgpu_kubectl.installation.unpublished import UnpublishedGpu, parse_unpublis
 from vgpu_kubectl.model.services import http_endpoints, is_ready
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed, Forbidden
-
-_Parsed = TypeVar("_Parsed")
-
 
 _ONE_NODE_S = 3.0
 _UNPUBLISHED_S = 2.0
@@ -30,13 +24,13 @@ def read_unpublished_gpus(api: Api) -> list[UnpublishedGpu]:
     return sorted(gpu for gpus in by_node.values() for gpu in gpus)
 
 
-def read_metrics(
-    api: Api, paths: Mapping[str, str], parse: Callable[[str, bytes], _Parsed], *, within_s: float
-) -> tuple[dict[str, _Parsed], bool]:
+def read_metrics[Parsed](
+    api: Api, paths: Mapping[str, str], parse: Callable[[str, bytes], Parsed], *, within_s: float
+) -> tuple[dict[str, Parsed], bool]:
     """Returns `parse(node, metrics)` for each node that responds in time, and whether the user was denied access."""
     forbidden = Event()
 
-    def read(node: str) -> _Parsed | None:
+    def read(node: str) -> Parsed | None:
         if forbidden.is_set():  # requests to the other nodes would only fill the audit log
             return None
         try:

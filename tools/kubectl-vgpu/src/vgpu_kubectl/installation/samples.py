@@ -3,8 +3,6 @@
 A node is not trusted, and its labels appear in messages and suggested commands. So only plain names count as label values.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
@@ -45,7 +43,7 @@ def _parse_line(line: bytes) -> list[tuple[str, Sample]]:
 
     try:
         families = list(text_string_to_metric_families(line.decode()))
-    except (ValueError, IndexError, OverflowError):
+    except ValueError, IndexError, OverflowError:
         return []
     return [
         (sample.name, Sample({key: text for key, text in sample.labels.items() if _NAME.fullmatch(text)}, sample.value))

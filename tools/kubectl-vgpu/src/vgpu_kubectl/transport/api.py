@@ -1,7 +1,5 @@
 """Calls the API server with the user's own permissions. It sends requests concurrently, and reads long lists in pages."""
 
-from __future__ import annotations
-
 import gc
 import os
 import shutil
@@ -12,7 +10,6 @@ from contextlib import closing, contextmanager, suppress
 from copy import copy
 from datetime import datetime
 from functools import cached_property, partial
-from typing import TypeVar
 from urllib.parse import urlencode
 
 from vgpu_kube.documents import Document
@@ -25,8 +22,6 @@ from vgpu_kubectl.transport.proxy import find_namespace
 from vgpu_kubectl.transport.resources import CLUSTER_SCOPED, DRA, DRA_RESOURCES, ROOTS
 from vgpu_kubectl.transport.text import parse_items, parse_object, parse_whole_items
 from vgpu_kubectl.transport.watches import WatchedObject, Watches, as_pages, whole
-
-_Result = TypeVar("_Result")
 
 _REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 _PAGE = 500
@@ -244,7 +239,9 @@ class Api:
         """
         return self._objects(self._visible_mine(resource, self._start_list(resource, self.namespace, selectors)))
 
-    def run_concurrently(self, request: Callable[[str], _Result], names: Iterable[str], *, within_s: float) -> dict[str, _Result]:
+    def run_concurrently[Result](
+        self, request: Callable[[str], Result], names: Iterable[str], *, within_s: float
+    ) -> dict[str, Result]:
         """Calls `request` for all names concurrently, and returns the results that arrive in time.
 
         It may use only `read` and `get`.
@@ -271,9 +268,9 @@ class Api:
         """
         return self._objects(self._visible(resource, partial(self._start_list, resource, selectors=selectors)))
 
-    def read_each(
-        self, resource: str, read: Callable[[Document], _Result], *, namespace: str = "", **selectors: str
-    ) -> Iterator[_Result]:
+    def read_each[Result](
+        self, resource: str, read: Callable[[Document], Result], *, namespace: str = "", **selectors: str
+    ) -> Iterator[Result]:
         """Applies `read` to each object of `list_everywhere`, or with a namespace of `list_all`. It gets all fields.
 
         With watches, a result is kept until its object changes. So `read` must be a pure module-level function, and the caller
@@ -297,7 +294,7 @@ class Api:
         found = self._indexes[resource].get((namespace, name))
         return found.read(whole) if found else None
 
-    def read_everywhere(self, resource: str, read: Callable[[bytes], _Result]) -> Future[list[_Result]]:
+    def read_everywhere[Result](self, resource: str, read: Callable[[bytes], Result]) -> Future[list[Result]]:
         """Applies `read` to the text of each page that `list_everywhere` would read. It must be a module-level function.
 
         For a large cluster this is faster than `list_everywhere`, because it uses all processors.
@@ -310,13 +307,13 @@ class Api:
         for page in pages:
             yield from self._parse(page.text)
 
-    def _visible(self, resource: str, start: Callable[[str], Iterator[_Result]]) -> Iterator[_Result]:
+    def _visible[Result](self, resource: str, start: Callable[[str], Iterator[Result]]) -> Iterator[Result]:
         """Starts the list of all namespaces, and falls back on the user's. `start` gets a namespace."""
         return self._or_mine(resource, start(""), start)
 
-    def _or_mine(
-        self, resource: str, everywhere: Iterator[_Result], start: Callable[[str], Iterator[_Result]]
-    ) -> Iterator[_Result]:
+    def _or_mine[Result](
+        self, resource: str, everywhere: Iterator[Result], start: Callable[[str], Iterator[Result]]
+    ) -> Iterator[Result]:
         try:
             yield from everywhere
         except NotFound:
@@ -326,7 +323,7 @@ class Api:
             if resource not in CLUSTER_SCOPED:
                 yield from self._visible_mine(resource, start(self.namespace))
 
-    def _visible_mine(self, resource: str, mine: Iterator[_Result]) -> Iterator[_Result]:
+    def _visible_mine[Result](self, resource: str, mine: Iterator[Result]) -> Iterator[Result]:
         try:
             yield from mine
         except Forbidden:

@@ -3,8 +3,6 @@
 In a large cluster, one process would take too long. So several processes parse a page each, and return only what is needed.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import multiprocessing
@@ -17,13 +15,11 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ProcessPoolExecutor
 from contextlib import contextmanager
 from threading import Lock
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from vgpu_kubectl.transport.errors import ApiFailed
 from vgpu_kubectl.transport.text import parse_object
 from vgpu_state.units import MIB
-
-_Part = TypeVar("_Part")
 
 _PROCESSES = min(os.cpu_count() or 1, 8)
 _GZIP = 31
@@ -87,14 +83,14 @@ class PageParserPool:
         self._processes: ProcessPoolExecutor | None = None
         self._lock = Lock()
 
-    def read(self, read: Callable[[bytes], _Part], pages: Iterator[Page]) -> Iterator[_Part]:
+    def read[Part](self, read: Callable[[bytes], Part], pages: Iterator[Page]) -> Iterator[Part]:
         """Yields the result of `read` for the text of each page, in order. `read` must be a module-level function."""
         first = next(pages, None)
         second = next(pages, None)
         if first is None or second is None:
             yield from [read(first.text)] if first is not None else []
             return
-        running: deque[Future[_Part]] = deque(self._pool().submit(_read, read, page) for page in (first, second))
+        running: deque[Future[Part]] = deque(self._pool().submit(_read, read, page) for page in (first, second))
         for page in pages:
             running.append(self._pool().submit(_read, read, page))
             if len(running) > 2 * _PROCESSES:
@@ -138,5 +134,5 @@ def _prepare_process() -> None:
     reduce_gc_frequency()
 
 
-def _read(read: Callable[[bytes], _Part], page: Page) -> _Part:
+def _read[Part](read: Callable[[bytes], Part], page: Page) -> Part:
     return read(page.text)

@@ -1,7 +1,5 @@
 """Parses the JSON responses of the API server. Pure."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator
@@ -24,7 +22,7 @@ def parse_object(body: bytes) -> MutableDocument:
     """
     try:
         document = json.loads(body)
-    except (ValueError, RecursionError):  # the latter if it is nested too deeply
+    except ValueError, RecursionError:  # the latter if it is nested too deeply
         document = None
     if not isinstance(document, dict):
         raise ApiFailed(_NOT_KUBERNETES)

@@ -6,8 +6,6 @@ server, the next refresh lists again. So only a list reports errors to the user.
 Source: kubernetes.io/docs/reference/using-api/api-concepts, "Efficient detection of changes".
 """
 
-from __future__ import annotations
-
 import json
 import zlib
 from collections import defaultdict
@@ -15,14 +13,12 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
 from threading import Lock, Thread
-from typing import Any, TypeVar
+from typing import Any
 
 from vgpu_kube.documents import Document
 from vgpu_kubectl.transport.errors import ApiFailed
 from vgpu_kubectl.transport.pages import Page
 from vgpu_kubectl.transport.text import parse_object
-
-_Value = TypeVar("_Value")
 
 _PAGE = 500
 _UNUSED_S = 600  # A page that is closed or hidden must not cause traffic for ever.
@@ -44,11 +40,11 @@ class WatchedObject:
     def text(self) -> bytes:
         return zlib.decompress(self._compressed)
 
-    def read(self, read: Callable[[Document], _Value]) -> _Value:
+    def read[Value](self, read: Callable[[Document], Value]) -> Value:
         """Returns the result of `read`, which it calls only once."""
         if read not in self._values:
             self._values[read] = read(parse_object(self.text))
-        value: _Value = self._values[read]
+        value: Value = self._values[read]
         return value
 
 

@@ -1,12 +1,9 @@
 """Runs the trials of a plan in order. Each trial's process exits before the next one starts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from vgpu_selftest.libcuda import CudaFailed
 from vgpu_selftest.process import run_once
@@ -23,8 +20,6 @@ from vgpu_state.files.selftest_trials import (
     TrialPlan,
     TrialResult,
 )
-
-_Result = TypeVar("_Result", RouteResult, DeviceResult, LaunchResult, OverheadResult)
 
 
 def run_trials(plan: TrialPlan, limit_bytes: int, cgroup_dir: Path | None) -> Iterator[TrialResult]:
@@ -64,7 +59,9 @@ def _compute_trials(plan: TrialPlan) -> Iterator[TrialResult]:
         yield _isolated(measure, LaunchResult(function=function), plan.timeout_s + plan.launch_trial_s)
 
 
-def _isolated(measure: Callable[[_Result], _Result], empty: _Result, timeout_s: int) -> _Result:
+def _isolated[Result: (RouteResult, DeviceResult, LaunchResult, OverheadResult)](
+    measure: Callable[[Result], Result], empty: Result, timeout_s: int
+) -> Result:
     try:
         return run_once(measure, empty, timeout_s=timeout_s)
     except CudaFailed as failure:

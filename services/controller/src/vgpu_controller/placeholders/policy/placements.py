@@ -4,12 +4,9 @@ A bound volume gives its own zones, and a new one the allowedTopologies of its S
 counts as the standard one, unless a node has different values for the two.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import reduce
-from typing import TypeVar
 
 from vgpu_controller.placeholders.policy.demand import Term, read_terms
 from vgpu_controller.placeholders.policy.node_pools import NodePool
@@ -19,7 +16,6 @@ from vgpu_kube.documents import Document
 from vgpu_kube.scheduling import volumes
 from vgpu_kube.scheduling.nodes import REQUIRED
 
-_Item = TypeVar("_Item")
 _TOPOLOGY_LABELS = {"zone": ZONE_LABEL, "region": "topology.kubernetes.io/region"}
 _PLATFORM_LABELS = ("kubernetes.io/arch", "kubernetes.io/os")
 _NODE_NAMES = ("hostname", "node", "nodename")  # the ends of the labels by which local volumes name their node
@@ -70,7 +66,7 @@ def with_terms(placement: Document, added: Sequence[Term]) -> Document:
     return {**placement, "affinity": {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": terms}}}}
 
 
-def _distinct(values: Iterable[list[_Item]]) -> list[list[_Item]]:
+def _distinct[Item](values: Iterable[list[Item]]) -> list[list[Item]]:
     """Drops repeated lists, and sorts the others, so that equal pods get equal placeholders."""
     return [json.loads(text) for text in sorted({json.dumps(value, sort_keys=True) for value in values})]
 

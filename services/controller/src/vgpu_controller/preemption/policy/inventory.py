@@ -1,13 +1,11 @@
 """The cluster as preemption sees it, kept up to date by the changes that watches report."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from vgpu_controller.preemption.policy.messages import MessageAge
 from vgpu_controller.preemption.policy.objects import Claim, DisruptionBudget, Pod
@@ -31,7 +29,6 @@ KINDS = (Kind.SHARE, Kind.WHOLE, Kind.HOTPLUG)
 Placements = Mapping[str, Sequence[str]]
 """The names of MIG devices, by the UUID of their GPU."""
 
-_Value = TypeVar("_Value")
 _MAX_FREED = 32
 _NO_GROUP = Group(dependency="", is_all_or_nothing=False)
 
@@ -58,21 +55,21 @@ class Node:
     parsed: Sequence[PoolDevice] | None = None
 
 
-class Objects(Generic[_Value]):
+class Objects[Value]:
     """The objects of one kind. Those without a namespace are in the namespace ""."""
 
     def __init__(self) -> None:
-        self._by_namespace: dict[str, dict[str, _Value]] = {}
+        self._by_namespace: dict[str, dict[str, Value]] = {}
 
-    def of(self, namespace: str = "") -> dict[str, _Value]:
+    def of(self, namespace: str = "") -> dict[str, Value]:
         """Returns the objects of a namespace by name."""
         return self._by_namespace.get(namespace, {})
 
-    def everywhere(self) -> list[_Value]:
+    def everywhere(self) -> list[Value]:
         """Returns the objects of all namespaces."""
         return [value for objects in self._by_namespace.values() for value in objects.values()]
 
-    def note(self, key: Key, _before: _Value | None, now: _Value | None) -> None:
+    def note(self, key: Key, _before: Value | None, now: Value | None) -> None:
         objects = self._by_namespace.setdefault(key[0], {})
         _put(objects, key[1], now)
         if not objects:
@@ -250,10 +247,7 @@ def _node_of(claim: Claim | None) -> str:
     return next((device.pool for device in devices if device.driver == driver.NAME), "")
 
 
-_Key = TypeVar("_Key")
-
-
-def _put(index: dict[_Key, _Value], key: _Key, value: _Value | None) -> None:
+def _put[Key, Value](index: dict[Key, Value], key: Key, value: Value | None) -> None:
     if value is None:
         index.pop(key, None)
     else:

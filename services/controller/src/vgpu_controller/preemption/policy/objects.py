@@ -1,7 +1,5 @@
 """Reduces pods, claims and PodDisruptionBudgets to what preemption reads, for the watch caches."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -10,7 +8,6 @@ from datetime import datetime
 from decimal import Decimal
 from functools import lru_cache
 from itertools import zip_longest
-from typing import TypeVar
 
 from vgpu_kube import budgets, fields
 from vgpu_kube.cluster.kept import keep_claim
@@ -22,7 +19,6 @@ from vgpu_kube.scheduling.nodes import REQUIRED, required_features, selects_labe
 from vgpu_kube.scheduling.resources import reserved_requests
 from vgpu_state.errors import MalformedInput
 
-_Value = TypeVar("_Value")
 _METADATA = ("namespace", "name", "uid", "resourceVersion", "generation", "labels")
 _SPEC = (
     *("affinity", "nodeSelector", "tolerations", "topologySpreadConstraints", "resourceClaims"),
@@ -192,7 +188,7 @@ def read_disruption_budget(budget: Document) -> DisruptionBudget:
 
 
 @lru_cache(maxsize=1024)  # replicas share one dict
-def _shared(entries: tuple[tuple[str, _Value], ...]) -> Mapping[str, _Value]:
+def _shared[Value](entries: tuple[tuple[str, Value], ...]) -> Mapping[str, Value]:
     return dict(entries)
 
 

@@ -1,12 +1,9 @@
 """dra-plugin's calls to gpu-setup. They block, so they belong on worker threads."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import asdict
 from pathlib import Path
-from typing import TypeVar
 
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.grpc.status import PeerFailed
@@ -17,8 +14,6 @@ from vgpu_proto._gen.gpu_setup.vgpu.gpusetup import v1 as messages
 from vgpu_state import ids
 from vgpu_state.errors import NotReady
 from vgpu_state.ids import ClaimUid, GpuUuid
-
-_ResponseT = TypeVar("_ResponseT")
 
 _SERVICE = "/vgpu.gpusetup.v1.GpuSetup"
 # kubelet allows 45 s for Prepare, of which fetching the claim may take 26. gpu-setup finishes slower work for the retry.
@@ -67,8 +62,8 @@ class SetupClient:
         response = self._call("ListClaims", messages.ListClaimsRequest(), messages.ListClaimsResponse)
         return frozenset(map(ids.parse_claim_uid, response.claim_uids))
 
-    def _call(self, method: str, request: object, response_type: type[_ResponseT]) -> _ResponseT:
-        async def call() -> _ResponseT:
+    def _call[ResponseT](self, method: str, request: object, response_type: type[ResponseT]) -> ResponseT:
+        async def call() -> ResponseT:
             async with PeerSocket(str(self._socket), peer="gpu-setup", clock=time.monotonic) as peer:
                 return await peer.call(f"{_SERVICE}/{method}", request, response_type, deadline_s=_DEADLINE_S)
 

@@ -3,15 +3,10 @@
 A decision reads only the charged claims and those of its own pod, so its cost does not depend on the length of the queue.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TypeVar
 
 from vgpu_kube.budgets import ClaimOrigin, Deferrals, UnscheduledPod
 from vgpu_webhook.budgets.policy.demands import Demands, ObservedClaim
-
-_T = TypeVar("_T")
 
 
 class Ledger(Deferrals):
@@ -86,7 +81,7 @@ class LedgerDemands(Demands):
         self.charged_claims = [observed for observed in map(find, sorted(ledger.charged)) if observed is not None]
 
 
-def _remove(groups: dict[str, dict[str, _T]], group: str, key: str) -> None:
+def _remove[T](groups: dict[str, dict[str, T]], group: str, key: str) -> None:
     del groups[group][key]
     if not groups[group]:
         del groups[group]

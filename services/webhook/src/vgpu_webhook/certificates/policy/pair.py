@@ -1,12 +1,9 @@
 """Parses and generates a certificate with its key."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import lru_cache
-from typing import TypeVar
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -32,8 +29,6 @@ _SIGNS_CERTIFICATES = x509.KeyUsage(
     decipher_only=False,
 )
 _SUBJECT = "vgpu-webhook"
-
-T = TypeVar("T")
 
 
 class BadCertificate(VgpuError):
@@ -80,7 +75,7 @@ def _parse_leaf(certificate: bytes, key: bytes, authority: bytes) -> x509.Certif
     return leaf
 
 
-def _read(file: str, load: Callable[[bytes], T], text: bytes) -> T:
+def _read[T](file: str, load: Callable[[bytes], T], text: bytes) -> T:
     try:
         return load(text)
     except (ValueError, TypeError, UnsupportedAlgorithm) as exc:

@@ -6,8 +6,6 @@ alternative of all earlier ones. So the claims that are most likely to fail come
 Source: k8s.io/dynamic-resource-allocation v0.37.2, structured/internal: `allocateOne`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from operator import ge
@@ -39,7 +37,9 @@ def plan_order(claims: Sequence[PlannedClaim], *, gpu_bytes: int) -> list[Planne
         return list(claims)
     by_size = sorted(claims, key=lambda claim: _size(claim, gpu_bytes), reverse=True)
     sizes = [_size(claim, gpu_bytes) for claim in by_size]
-    covering = [sum(all(map(ge, earlier, size)) for earlier in sizes[:position]) for position, size in enumerate(sizes)]
+    covering = [
+        sum(all(map(ge, earlier, size, strict=True)) for earlier in sizes[:position]) for position, size in enumerate(sizes)
+    ]
     return [by_size[position] for position in sorted(range(len(by_size)), key=covering.__getitem__)]
 
 

@@ -9,8 +9,6 @@ when its own result has changed, or at a resync.
 Source: kubernetes pkg/controller/resourcequota/resource_quota_controller.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter, deque
@@ -109,7 +107,7 @@ class QuotaStatus:
             for namespace in due and due & {namespace for namespace, used in self._quotas if used}:
                 try:
                     await (self._update(namespace) if namespace in outdated else self._restore(namespace))
-                except (ApiConflict, ApiNotFound, WriteDeferred):
+                except ApiConflict, ApiNotFound, WriteDeferred:
                     (self._outdated if namespace in outdated else self._overwritten).add(namespace)
                 except (ApiUnavailable, ApiRejected) as exc:
                     _log.warning("failed to update the usage of ResourceQuotas", namespace=namespace, reason=str(exc))

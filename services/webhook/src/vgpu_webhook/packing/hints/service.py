@@ -1,7 +1,5 @@
 """Watches the cluster, and writes the planner's hints to `status.nominatedNodeName`. One replica does so at a time."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Sequence
@@ -173,7 +171,7 @@ class NodeHints:
         body = {"metadata": {"resourceVersion": write.version}, "status": {"nominatedNodeName": write.node or None}}
         try:
             await self._api.request("PATCH", path, query={"fieldManager": FIELD_MANAGER}, body=body)
-        except (ApiConflict, ApiNotFound):
+        except ApiConflict, ApiNotFound:
             return True
         except (ApiUnavailable, ApiRejected) as exc:
             if self._fault.begins(str(exc.status) if isinstance(exc, ApiRejected) else "unreachable"):

@@ -1,11 +1,8 @@
 """Which policy applies to a pod or claim: its own, else its namespace's, else the cluster's. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Generic, TypeVar
 
 from vgpu_kube import fields
 from vgpu_kube.requests.spreading import GPU_POLICY
@@ -17,8 +14,6 @@ NODE_POLICY = f"{driver.NAME}/node-policy"
 
 _LEGACY_NODE_POLICIES = ("hami.io/node-scheduler-policy", "nvidia.com/node-scheduler-policy")
 _LEGACY_GPU_POLICIES = ("hami.io/gpu-scheduler-policy", "nvidia.com/device-scheduler-policy")
-
-_P = TypeVar("_P", bound=StrEnum)
 
 
 class NodePolicy(StrEnum):
@@ -44,10 +39,10 @@ class GpuPolicy(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Choice(Generic[_P]):
+class Choice[P: StrEnum]:
     """A chosen policy. `own_source` names the object's annotation or label that set it, or is "" if it is inherited."""
 
-    policy: _P
+    policy: P
     own_source: str = ""
     warnings: tuple[str, ...] = ()
 
@@ -94,7 +89,7 @@ def _of_namespace(namespace: Document, key: str) -> list[tuple[str, str]]:
     return [(f"the namespace's {source}", value) for source, value in _values(namespace, "label", (key,))]
 
 
-def _choose(own: Sequence[tuple[str, str]], inherited: Sequence[tuple[str, str]], default: _P) -> Choice[_P]:
+def _choose[P: StrEnum](own: Sequence[tuple[str, str]], inherited: Sequence[tuple[str, str]], default: P) -> Choice[P]:
     policies = {member.value: member for member in type(default)}
     warnings: list[str] = []
     for source, value in (*own, *inherited):

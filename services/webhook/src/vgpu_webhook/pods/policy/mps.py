@@ -1,7 +1,5 @@
 """Finds containers whose GPUs are not all served by one MPS daemon. A process connects to only one. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -89,6 +87,6 @@ def _entry(configs: Sequence[device_config.DeviceConfig], asked: RequestedDevice
     try:
         request, kind = ids.parse_request_name(asked.request), DeviceKind(asked.kind)
         config = device_config.sharing_of(configs, request=request, kind=kind, has_admin_access=asked.has_admin_access)
-    except (MalformedInput, PreconditionFailed):
+    except MalformedInput, PreconditionFailed:
         return None  # the validator of claims reports it
     return config if config is not None and config.mps is not None else None

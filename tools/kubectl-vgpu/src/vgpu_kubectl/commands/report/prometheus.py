@@ -1,7 +1,5 @@
 """Prometheus's query API, with each failure as an error for the user. It does not know how Prometheus is reached."""
 
-from __future__ import annotations
-
 import json
 import re
 import time
@@ -60,7 +58,7 @@ class Prometheus:
         status, body = self._get(f"/api/v1/{endpoint}?{urlencode({**parameters, 'timeout': TIMEOUT_S})}")
         try:
             response = json.loads(body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             response = None
         match response:
             case {"status": "success", "data": {"result": list(result)}} if status == 200:

@@ -1,7 +1,5 @@
 """The messages about a size that only an edit of the pod's manifest can give, or keep. They follow the rule of `advice`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import astuple
@@ -58,7 +56,7 @@ def explain_change(api: Api, target: Target, wanted: RequestedTotals) -> str:
     lowered = changed_totals(held, least([held, wanted.applied_to(held)]))
     if not is_measured(floor, lowered):
         return f"the peak usage of {subject} is not known, so measure it before you lower its manifest: docs/use/right-size.md"
-    totals = RequestedTotals(*map(_raised, astuple(wanted), astuple(held), astuple(floor)))
+    totals = RequestedTotals(*map(_raised, astuple(wanted), astuple(held), astuple(floor), strict=True))
     if totals == UNCHANGED:
         return f"the peak usage of {subject}, with its margin, allows no smaller size"
     if (totals.memory_bytes or 0) > held.memory_bytes and plan_edit(target.pod, replicas.controller, "").risks:

@@ -1,7 +1,5 @@
 """Creates, reads and deletes the objects of one self-test."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Iterator
@@ -86,7 +84,7 @@ class ProbeJob:
         self._may_exist.append((resource, document["metadata"]["name"]))
         try:
             return self._api.create_mine(resource, document)
-        except (Forbidden, NotFound):
+        except Forbidden, NotFound:
             self._may_exist.pop()
             raise
 

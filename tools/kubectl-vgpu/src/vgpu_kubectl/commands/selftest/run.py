@@ -1,7 +1,5 @@
 """Runs one self-test: chooses the kind, starts the probe, and waits for its results and then for the monitor's reading."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
@@ -159,7 +157,7 @@ class Run:
         """
         try:
             return self.api.get(f"/api/v1/namespaces/{self.api.namespace}")
-        except (Forbidden, NotFound):
+        except Forbidden, NotFound:
             return None
 
     def read_node(self) -> Document | None:

@@ -3,8 +3,6 @@
 It reads no logs, and not the facts that make an edit safe. So its reasons have no command that changes a workload.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -208,7 +206,7 @@ class ListReader(PodReader):
         try:
             for label in (MEMORY_LABEL, CORES_LABEL):
                 namespaces += self.api.list_all("namespaces", labelSelector=label)
-        except (Forbidden, NotFound):
+        except Forbidden, NotFound:
             with suppress(Forbidden, NotFound):
                 namespaces.append(self.api.get(f"/api/v1/namespaces/{self.api.namespace}"))
         return {budget.namespace for budget in parse_budgets(namespaces)}

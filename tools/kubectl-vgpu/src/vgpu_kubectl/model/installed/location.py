@@ -1,7 +1,5 @@
 """Finds the namespace in which the driver is installed, with whatever permissions the user has."""
 
-from __future__ import annotations
-
 import os
 from argparse import ArgumentTypeError
 from contextlib import suppress
@@ -90,5 +88,5 @@ def _read_workloads(api: Api, **selectors: str) -> Document:
     query = urlencode({"labelSelector": SELECTOR, "limit": 500, **selectors})
     try:
         return api.get(f"/apis/apps/v1/daemonsets?{query}")
-    except (Forbidden, NotFound):
+    except Forbidden, NotFound:
         return api.get(f"/api/v1/pods?{query}")

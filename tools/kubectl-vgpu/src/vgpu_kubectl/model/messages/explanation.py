@@ -4,11 +4,9 @@ Each clause gets a line of its own. One that is a `str` only words facts. It may
 is ready to paste. So no text from a pod or an Event is ever printed as a command.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import Enum
-from typing import NoReturn, TypeAlias
+from typing import NoReturn
 
 from vgpu_kube.pods.container_rules import ASK_FOR_PRIVILEGES
 
@@ -80,8 +78,8 @@ class Remedy:
         return f"{self.text}{self.change}{self.rest}"
 
 
-Clause: TypeAlias = str | It | Step | Because | Quote | Remedy
-Part: TypeAlias = "Clause | Explanation"
+type Clause = str | It | Step | Because | Quote | Remedy
+type Part = Clause | Explanation
 
 
 @dataclass(frozen=True, slots=True, init=False)

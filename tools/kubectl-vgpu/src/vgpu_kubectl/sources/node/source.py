@@ -1,7 +1,5 @@
 """Reads the GPUs for `vgpuctl`: from the debug sockets of the monitor and dra-plugin, and from this node's claims/ tree."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from contextlib import closing
@@ -94,7 +92,7 @@ class NodeSource:
     def _query_dra_plugin(self) -> DraState | None:
         try:
             return read_dra_state(json.loads(_get(self._dra_socket, "/debug/state")))
-        except (OSError, HTTPException, ValueError):
+        except OSError, HTTPException, ValueError:
             return None
 
 

@@ -1,10 +1,7 @@
 """The objects besides claims that a pod refers to, and that restrict its nodes: its volumes and its PodGroup. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from decimal import Decimal
-from typing import TypeVar
 
 from vgpu_kube import fields
 from vgpu_kube.scheduling.groups import UNREADABLE, Group
@@ -13,8 +10,6 @@ from vgpu_webhook.admission import Document
 from vgpu_webhook.packing.hints.policy.pods import Waiting
 
 _Key = tuple[str, str]
-_Name = TypeVar("_Name")
-_Value = TypeVar("_Value")
 
 UNLIMITED = Decimal("Infinity")
 
@@ -84,7 +79,7 @@ class References:
         )
 
 
-def _put(objects: dict[_Name, _Value], name: _Name, now: _Value | None) -> None:
+def _put[Name, Value](objects: dict[Name, Value], name: Name, now: Value | None) -> None:
     objects.pop(name, None)
     if now is not None:
         objects[name] = now

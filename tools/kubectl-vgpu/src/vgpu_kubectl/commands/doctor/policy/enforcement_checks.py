@@ -1,11 +1,8 @@
 """Checks of dra-plugin's metrics: kernel memory limits, the enforcement library, overruns and unpublished GPUs."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import TypeVar
 
 from vgpu_kubectl.commands.doctor.finding import Finding, good, join_names, note, wrong
 from vgpu_kubectl.commands.doctor.policy.neighbors import foreign_state
@@ -14,8 +11,6 @@ from vgpu_kubectl.installation.samples import Sample, parse_samples, true_labels
 from vgpu_kubectl.model.amounts import format_gib
 from vgpu_kubectl.model.messages.explanation import add_component
 from vgpu_state.container_abi import Library
-
-_Key = TypeVar("_Key", bound=Hashable)
 
 _REQUIREMENT = "vgpu_dra_driver_limits_missing"
 _BUILD = "vgpu_dra_library_info"
@@ -181,8 +176,8 @@ def _check_overruns(reports: Mapping[str, NodeReport]) -> Iterator[Finding]:
     yield wrong(f"containers exceed their GPU memory limit, so other pods on their GPUs can run out:{listed}{more}", advice)
 
 
-def _grouped(reports: Mapping[str, NodeReport], answer: Callable[[NodeReport], _Key]) -> dict[_Key, list[str]]:
-    nodes: defaultdict[_Key, list[str]] = defaultdict(list)
+def _grouped[Key: Hashable](reports: Mapping[str, NodeReport], answer: Callable[[NodeReport], Key]) -> dict[Key, list[str]]:
+    nodes: defaultdict[Key, list[str]] = defaultdict(list)
     for node in sorted(reports):
         nodes[answer(reports[node])].append(node)
     return nodes

@@ -1,7 +1,5 @@
 """Validates the report's command-line values. Times are Unix seconds, in whole minutes."""
 
-from __future__ import annotations
-
 import re
 from argparse import ArgumentTypeError
 from dataclasses import dataclass
@@ -37,7 +35,7 @@ def parse_time(text: str) -> int:
     try:
         moment = datetime.fromisoformat(f"{text}-01" if re.fullmatch(r"\d{4}-\d\d", text) else text)
         return int(moment.replace(tzinfo=moment.tzinfo or UTC).astimezone(UTC).timestamp()) // 60 * 60
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise ArgumentTypeError(f"{text!r} is not a valid time; use {_TIMES}") from None
 
 

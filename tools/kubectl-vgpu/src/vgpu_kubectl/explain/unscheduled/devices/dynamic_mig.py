@@ -1,7 +1,5 @@
 """Explains why no GPU can create a MIG instance for a request. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -56,7 +54,7 @@ def explain_profile(asked: RequestedDevices, devices: Sequence[PoolDevice]) -> I
     sizes = _sizes(devices)
     for selector in asked.selectors:
         for domain, name, wanted in syntax.required_values(matching.tree_of(selector)):
-            if (domain, name) == (driver.NAME, "profile") and sizes.keys().isdisjoint(wanted):
+            if (domain, name) == (driver.NAME, "profile") and set(wanted).isdisjoint(sizes):
                 yield (
                     Explanation(
                         f"{asked.who} needs the MIG profile {' or '.join(map(str, wanted))}, which no node publishes",

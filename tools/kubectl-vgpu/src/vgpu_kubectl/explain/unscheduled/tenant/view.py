@@ -1,7 +1,5 @@
 """The objects of a pod's namespace that the role `view` can read. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -100,7 +98,7 @@ class NamespaceView:
         held, wanted = self.held_by(old), requested_by(pod, claims)
         rules = ["nodeSelector", "affinity", *(() if claims or short_forms(pod) else ["resourceClaims"])]
         is_placed_alike = all(old["spec"].get(rule) == pod["spec"].get(rule) for rule in rules)
-        return is_placed_alike and len(held) >= len(wanted) and all(map(_covers, held, wanted))
+        return is_placed_alike and len(held) >= len(wanted) and all(map(_covers, held, wanted, strict=False))
 
 
 def for_remedies(view: NamespaceView | None) -> NamespaceView | None:

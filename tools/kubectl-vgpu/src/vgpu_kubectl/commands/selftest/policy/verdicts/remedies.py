@@ -1,9 +1,6 @@
 """Remedies for the probe's errors and the enforcement library's faults."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TypeVar
 
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed
 from vgpu_state.container_abi import Library
@@ -18,7 +15,6 @@ from vgpu_state.files.selftest_trials import (
     encode_trial,
 )
 
-_Trial = TypeVar("_Trial", RouteResult, LaunchResult, OverheadResult, QuestionResult)
 _LIBRARY_PAGE = "docs/operate/enforcement-library.md"
 NOT_ENFORCED = f"the memory limit is not enforced; install a working enforcement library: {_LIBRARY_PAGE}"
 NOT_COUNTED = (
@@ -89,10 +85,10 @@ def find_driver_remedy(error: str) -> str | None:
     return next((remedy for words, remedy in _BY_DRIVER_ERROR.items() if words in error), None)
 
 
-def read_trials(log: str, kind: type[_Trial]) -> list[_Trial]:
+def read_trials[Trial: (RouteResult, LaunchResult, OverheadResult, QuestionResult)](log: str, kind: type[Trial]) -> list[Trial]:
     """Returns the results of one kind of trial. Each error gets the last output of its own process."""
 
-    def own_output(result: _Trial) -> str:
+    def own_output(result: Trial) -> str:
         lines = log.partition(encode_trial(result))[0].splitlines()
         return "\n".join(lines[max((index for index, line in enumerate(lines) if PREFIX in line), default=0) :])
 
