@@ -6,8 +6,6 @@ Reviews arrive at a steady rate, whether earlier ones were answered or not. Half
 The webhook, the API server and the client share this machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools

@@ -4,8 +4,6 @@ Borrowing runs on a cluster that is installed as docs/operate/one-node.md says, 
 and needs root and the same as `make test-cluster`. docs/reference/performance.md has the method.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import sys

@@ -5,8 +5,6 @@ third namespace meanwhile creates a pod with a share every two seconds. The cont
 limits and two replicas of the webhook. The exit status is 1 if a target is missed.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

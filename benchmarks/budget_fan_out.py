@@ -4,8 +4,6 @@ The control requests `nvidia.com/gpu`, which its Node lists as with a device plu
 with two replicas of the webhook. The exit status is 1 if the ratio exceeds the target.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import sys

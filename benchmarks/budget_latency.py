@@ -9,8 +9,6 @@ It then measures the webhook's CPU time for such a Job under a ResourceQuota, be
 none. `--delays-ms` without a value runs only that. The exit status is 1 if a target is missed.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import statistics

@@ -5,8 +5,6 @@ no budget. One more namespace creates a pod with a share every two seconds. The 
 client limits and two replicas of the webhook. The exit status is 1 if a target is missed.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import statistics

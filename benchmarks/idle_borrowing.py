@@ -4,8 +4,6 @@ Three simulated nodes run at the same time, so other load affects them alike. Ea
 shipped timers. It takes about seven minutes, and needs no root. benchmarks/README.md has the method.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import tempfile

@@ -4,8 +4,6 @@ A baseline runs at the same time as this tree, in its own cluster, so other load
 takes about 20 minutes, and needs root and the same as `make test-cluster`. benchmarks/README.md has the method.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import sys

@@ -5,8 +5,6 @@
 See `vgpu_testkit.api.idle_node` for what is real. An hour takes about half a minute.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import tempfile

@@ -1,7 +1,5 @@
 """Prints the uncompressed size of each image that `make image-archives` has built."""
 
-from __future__ import annotations
-
 import json
 import sys
 import tarfile

@@ -7,8 +7,6 @@ half of which have a budget, and five pods wait. Before each refresh, three pods
 The API server and the monitors are simulated, and their CPU time does not count. The targets are relative to 0.10.0.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

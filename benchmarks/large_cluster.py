@@ -5,8 +5,6 @@
 Each node has eight H100 as dra-plugin publishes them, and a claim on each GPU.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import multiprocessing

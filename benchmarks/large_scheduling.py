@@ -8,8 +8,6 @@ The control plane and the webhook are real, with packing. Four fifths of the nod
 `hints` compares single pods and bursts with nvidia.com/gpu on a cluster without the driver, for both layouts of the slices.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import statistics

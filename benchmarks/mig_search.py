@@ -5,8 +5,6 @@ with other placements in use. The search starts with random claims that have gro
 costliest ones. Exits with 1 if a claim exceeds the performance target on one node.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import signal

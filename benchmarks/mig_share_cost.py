@@ -5,8 +5,6 @@ every tenth node has GPUs in MIG mode and `mig: instances`. They get the same po
 on the machine affects both alike. Exits with 1 if a ratio misses the performance target.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

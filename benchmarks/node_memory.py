@@ -10,8 +10,6 @@ The kernel's own PSS falls when unrelated processes map the same files, such as 
 and divides each physical page among our processes only.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import importlib.metadata

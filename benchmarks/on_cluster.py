@@ -1,7 +1,5 @@
 """A test cluster for one benchmark."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

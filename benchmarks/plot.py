@@ -5,8 +5,6 @@
 It has its own virtual environment (benchmarks/requirements.lock), because nothing else needs a plotting library.
 """
 
-from __future__ import annotations
-
 import json
 import statistics
 import sys

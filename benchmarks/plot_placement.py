@@ -5,8 +5,6 @@
 It runs in the virtual environment of plot.py.
 """
 
-from __future__ import annotations
-
 import json
 import statistics
 import sys

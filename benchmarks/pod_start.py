@@ -4,8 +4,6 @@ The node has real driver files. The time runs from the pod's creation to the fir
 clock. Needs root, and the same as `make test-cluster`. Exits with 1 if a ratio misses its target.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import sys

@@ -5,8 +5,6 @@
 The control plane and the controller are real. Victims have a grace period of 1 s. With --nodes 0, it measures only the times.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import statistics

@@ -7,8 +7,6 @@ replaces no pod runs all other checks, and is the control. OTHER_CHART, such as 
 `make cluster helm`.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -7,8 +7,6 @@ before the second every claim was replaced. The claims have 40 sizes, or with --
 version, put its `src` directories on PYTHONPATH.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

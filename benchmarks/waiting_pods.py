@@ -8,8 +8,6 @@ which have no topology preferences and are in the best order. `retries` counts t
 ends and another starts, with dra-plugin's annotation of a ResourceSlice and without it, as in 0.9.0.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import signal

@@ -1,7 +1,5 @@
 """Prints the DeviceClasses of components/extended-resource, one for each MIG profile that the chart lists: `make chart`."""
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Writes docs/reference/flags.md from the services' option tables, and metrics.md from the metrics' help. `make docs` runs it."""
 
-from __future__ import annotations
-
 import ast
 import importlib
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Builds the enforcement library into a wheel, for each architecture. pyproject.toml names this file as a hook of hatchling."""
 
-from __future__ import annotations
-
 import subprocess
 import tempfile
 from importlib.util import find_spec

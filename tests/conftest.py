@@ -1,7 +1,5 @@
 """For all tests: no task and no fault of the event loop is left behind, native programs are built, socket paths are short."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -6,8 +6,6 @@
 only shows that the benchmark runs. The folder gets `results.md`, and `results.json` with every sample.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

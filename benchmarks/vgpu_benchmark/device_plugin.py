@@ -3,8 +3,6 @@
 No two of these GPUs are connected alike. So nothing makes the search for the best group shorter.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import tempfile

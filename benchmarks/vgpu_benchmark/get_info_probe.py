@@ -5,8 +5,6 @@
 Prints the milliseconds of each call as a JSON list.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """A one-node cluster with our driver or NVIDIA's plugin, and what their containers use. It knows no targets."""
 
-from __future__ import annotations
-
 import itertools
 import shutil
 import time

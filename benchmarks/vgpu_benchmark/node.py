@@ -5,8 +5,6 @@ are only entries in folders that look like a host's /proc and cgroups. So a thou
 for them.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import shutil

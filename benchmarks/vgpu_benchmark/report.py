@@ -1,7 +1,5 @@
 """Writes the results as tables: what was measured, the target, and whether it is met."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

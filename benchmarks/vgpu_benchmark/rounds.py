@@ -4,8 +4,6 @@ Times "in" a process are from its own log. Times "seen by" a caller include the 
 measurement creates its own claims, pods and containers, and removes them afterwards.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """Statistics of measured times, and what a process and the machine use."""
 
-from __future__ import annotations
-
 import os
 import random
 import resource

@@ -1,7 +1,5 @@
 """Makes our processes run here as they run in the images."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vgpu_testkit.zygote.interpreter import SERVICE_OPTIONS

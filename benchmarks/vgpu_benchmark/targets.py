@@ -1,7 +1,5 @@
 """How the benchmarks report a target. Each benchmark has its own values."""
 
-from __future__ import annotations
-
 
 def verdict(*, is_met: bool) -> str:
     return "met" if is_met else "**missed**"

@@ -3,8 +3,6 @@
 The control plane and the webhook are real. The nodes are Node objects with dra-plugin's ResourceSlices for 8 H100.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

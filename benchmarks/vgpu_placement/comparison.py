@@ -1,7 +1,5 @@
 """Compares the scheduler's CPU time for the same shares in two control planes that run side by side."""
 
-from __future__ import annotations
-
 import argparse
 import signal
 import sys

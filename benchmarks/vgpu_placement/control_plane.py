@@ -3,8 +3,6 @@
 There is no kubelet: a node is a Node object, and a scheduled pod stays Pending on it.
 """
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

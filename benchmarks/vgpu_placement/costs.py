@@ -1,7 +1,5 @@
 """Measures the CPU time that kube-scheduler and the webhook spend on a pod, from its admission to its binding."""
 
-from __future__ import annotations
-
 import mmap
 from collections.abc import Sequence
 from dataclasses import dataclass

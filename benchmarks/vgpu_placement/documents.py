@@ -1,7 +1,5 @@
 """The Kubernetes objects of the benchmark: nodes with dra-plugin's ResourceSlices, pods and their claim templates. Pure."""
 
-from __future__ import annotations
-
 import json
 import uuid
 from collections.abc import Iterator, Sequence

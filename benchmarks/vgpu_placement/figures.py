@@ -4,8 +4,6 @@ Demand is the GPUs that all pods so far have requested, whether they were schedu
 of the cluster's GPUs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import pairwise

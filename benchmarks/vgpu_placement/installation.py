@@ -3,8 +3,6 @@
 The webhook configurations are the shipped ones. Only the address and the certificate authority differ.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor

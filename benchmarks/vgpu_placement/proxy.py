@@ -1,7 +1,5 @@
 """A TCP proxy on 127.0.0.1 that delays HTTP requests, and distributes connections over several ports."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The results of a run, and their table with the targets. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from statistics import fmean

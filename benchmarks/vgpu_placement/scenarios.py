@@ -1,7 +1,5 @@
 """The measurements. Each runs in a new cluster, with packing on or off."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

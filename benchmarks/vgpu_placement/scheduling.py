@@ -1,7 +1,5 @@
 """Creates nodes and pods, and waits for what the scheduler decides about the pods."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager

@@ -3,8 +3,6 @@
 Source of the format: github.com/alibaba/clusterdata, cluster-trace-gpu-v2023.
 """
 
-from __future__ import annotations
-
 import csv
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 These are the admission rules, alerts and dashboards. The workloads' templates are written by hand.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """`make playground`: a real Kubernetes whose nodes have simulated GPUs, with the product and the examples on it."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -1,7 +1,5 @@
 """What the playground tells its user. Pure text."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Two codecs, never mixed within a package: google protobuf (upb) where a message 
 for the rest. Each betterproto file gets an output folder of its own, since two of kubelet's files share the proto package `v1`.
 """
 
-from __future__ import annotations
-
 import filecmp
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """What a message recommends exists. tests/cluster/test_advice.py checks the commands of kubectl and Helm."""
 
-from __future__ import annotations
-
 import ast
 import re
 

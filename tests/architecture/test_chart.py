@@ -1,7 +1,5 @@
 """The Helm chart renders the same objects as kustomize, for every component and every site setting."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A Helm value that would have no effect is an error that says what it needs."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

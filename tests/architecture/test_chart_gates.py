@@ -1,7 +1,5 @@
 """Feature gates and node pools in the chart and in kustomize, read as dra-plugin reads them."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

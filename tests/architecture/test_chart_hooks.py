@@ -1,7 +1,5 @@
 """The chart's hooks as `helm template` renders them, and the notes that Helm prints."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

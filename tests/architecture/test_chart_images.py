@@ -1,7 +1,5 @@
 """The Helm values for registries, digests and pull secrets."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

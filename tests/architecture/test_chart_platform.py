@@ -1,7 +1,5 @@
 """`platform`, `sharesOnly` and their overlays are the documented installations, and nothing else changes with them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What the Helm chart has beyond kustomize: options of the services, hooks, and errors for invalid values."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The Helm values for scheduling, updates, labels and the webhook's certificate."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_state import __version__

@@ -1,7 +1,5 @@
 """The manifests and docker-compose.yml keep the boundaries between the node services: privileges, mounts, ports and policies."""
 
-from __future__ import annotations
-
 import ast
 import json
 import re

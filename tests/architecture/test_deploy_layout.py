@@ -1,7 +1,5 @@
 """The kustomize tree: which kustomizations exist, and that each lists exactly its own files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """docs/operate/footprint.md counts what the chart renders."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -4,8 +4,6 @@ Without the toleration, an update during a hold deletes the DaemonSet's pod on t
 holds for an autoscaler's drain, whose taints only the DaemonSets tolerate.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

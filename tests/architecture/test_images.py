@@ -1,7 +1,5 @@
 """The lock files that the images are installed from. What the images hold is tested by running them, in tests/images."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

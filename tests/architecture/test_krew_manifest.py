@@ -1,7 +1,5 @@
 """The krew manifest of a release describes its archive. tests/images/test_clients.py installs both with krew."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The choice between the built-in enforcement library and an external one, with kustomize, with Helm and in a release."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The manual's values render, and its kustomizations build. tests/cluster/test_manual_examples.py applies its manifests."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

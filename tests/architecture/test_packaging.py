@@ -1,7 +1,5 @@
 """The pyproject files agree with the code and with each other, and never send pip to an index for one of our names."""
 
-from __future__ import annotations
-
 import re
 import sys
 import tomllib

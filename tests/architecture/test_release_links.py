@@ -1,7 +1,5 @@
 """With DOCS_URL, a release's alerts, chart and plugin link to the manual. Docker and syft are stand-ins here."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

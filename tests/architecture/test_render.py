@@ -1,7 +1,5 @@
 """What kustomize makes of base, overlay and components: the objects that a cluster would get."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

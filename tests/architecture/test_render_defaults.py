@@ -1,7 +1,5 @@
 """Which of packing and karpenter an overlay gets, and which account device-plugin runs with."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 The statuses that controllers and kubelet add are simulated. tests/cluster/test_doctor_outages.py has the real ones.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """The components for the GPU Operator and for distributions reach all our pods."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

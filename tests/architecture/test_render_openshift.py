@@ -1,7 +1,5 @@
 """Our pods, examples and recipes in a fake of OpenShift's admission: each is admitted, by an SCC with no unneeded permission."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

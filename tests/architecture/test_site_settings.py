@@ -1,7 +1,5 @@
 """Each site setting reaches all our pods with any components, and a setting that cannot take effect fails the build."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """With the component startup-taint, every pod of a GPU node tolerates the taint, whatever tolerations the user sets."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 Wait for a condition (`vgpu_simulator.polling`), keep a fault until the test clears it, or use `vgpu_testkit.virtual_time`.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Rules of the tree that a machine can see."""
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess

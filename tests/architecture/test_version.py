@@ -1,7 +1,5 @@
 """The manifests and the chart follow `vgpu_state.__version__`."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

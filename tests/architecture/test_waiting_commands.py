@@ -4,8 +4,6 @@ Source: `kubectl COMMAND --help`. `drain`, `rollout status` and `delete` have no
 Helm have one.
 """
 
-from __future__ import annotations
-
 import re
 
 import pytest

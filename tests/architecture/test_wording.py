@@ -1,7 +1,5 @@
 """Docstrings, comments, loop variables and test names follow STYLE.md, in the product and in its tests."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

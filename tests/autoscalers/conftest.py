@@ -1,7 +1,5 @@
 """A real control plane with our webhook, components/karpenter and autoscaling."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

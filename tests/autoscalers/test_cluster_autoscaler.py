@@ -3,8 +3,6 @@
 All but the first test show what the manual, the preflight and `doctor` warn about. If one fails, a release may have fixed it.
 """
 
-from __future__ import annotations
-
 import re
 
 import pytest

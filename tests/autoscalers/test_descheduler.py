@@ -1,7 +1,5 @@
 """The real descheduler, with its chart's default policy, evicts no packed pod only to spread it."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

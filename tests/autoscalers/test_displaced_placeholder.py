@@ -3,8 +3,6 @@
 That is possible from the removal of the startup taint until the controller deletes the placeholder. The test delays that.
 """
 
-from __future__ import annotations
-
 import signal
 
 from vgpu_testkit.autoscaling.controller import running_controller

@@ -3,8 +3,6 @@
 The DaemonSets have the chart's tolerations, annotations and priorities. The control is a DaemonSet without the two tolerations.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_simulator.polling import wait_until

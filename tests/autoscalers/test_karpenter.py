@@ -3,8 +3,6 @@
 A node has two GPUs of 79.2 GiB, and 16 CPUs. test_karpenter_costs.py has the manual's pool, which serves only shares.
 """
 
-from __future__ import annotations
-
 from concurrent.futures import wait
 
 import pytest

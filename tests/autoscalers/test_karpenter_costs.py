@@ -3,8 +3,6 @@
 The scenarios run side by side, and count every launch and eviction.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from datetime import datetime

@@ -3,8 +3,6 @@
 Each pool has two nodes of one GPU. The faulty one runs two pods, and the healthy one a third, which Karpenter would move first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shlex

@@ -3,8 +3,6 @@
 The provider picks one of three zones at random. The manual's pool lists none of them.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.autoscaling.controller import running_controller

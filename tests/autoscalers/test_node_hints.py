@@ -3,8 +3,6 @@
 The controls are the bursts of twelve shares in test_cluster_autoscaler.py and test_karpenter.py, which get two nodes.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_simulator.polling import wait_until

@@ -1,7 +1,5 @@
 """Each benchmark runs to its end with its smallest arguments, and prints figures. No test depends on their values."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

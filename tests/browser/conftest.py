@@ -1,7 +1,5 @@
 """One browser for all tests below this folder, and a page of its own for each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The page for people who see or move differently: contrast, the dark, fewer colours, no motion."""
 
-from __future__ import annotations
-
 from vgpu_kubectl.model.cluster import read_cluster
 from vgpu_testkit.kubectl.documents import claim, share_device, slice_of
 from vgpu_testkit.kubectl.page import CONTRASTS, Page

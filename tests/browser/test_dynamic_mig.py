@@ -1,7 +1,5 @@
 """The page shows a GPU with dynamic MIG by its instances, and admin access without a size."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.model.cluster import read_cluster

@@ -1,7 +1,5 @@
 """The page shows a resized share as one piece, and an attached GPU under its target's name."""
 
-from __future__ import annotations
-
 from vgpu_kubectl.model.cluster import read_cluster
 from vgpu_testkit.kubectl.documents import claim, share_device, slice_of
 from vgpu_testkit.kubectl.extended import HOTPLUG_DEVICE, extension_claim

@@ -1,7 +1,5 @@
 """The page never shows old or unknown figures as live ones. It reads an API server and its monitors, as the command does."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The page at every width: it fills the window, shows whole names, and marks what new pods cannot get."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.model.cluster import Cluster, read_cluster

@@ -1,7 +1,5 @@
 """Finding one's way on the page: the keyboard's focus, the results of a search, and the browser's history."""
 
-from __future__ import annotations
-
 import pytest
 from selenium.webdriver import ActionChains
 from selenium.webdriver.common.keys import Keys

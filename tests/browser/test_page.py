@@ -1,7 +1,5 @@
 """What people see and do on the page of `kubectl vgpu ui`, in a real browser."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread

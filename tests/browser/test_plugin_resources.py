@@ -1,7 +1,5 @@
 """The page for GPUs that a device plugin serves: time-sliced replicas and MIG devices, with and without a monitor."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

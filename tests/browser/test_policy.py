@@ -1,7 +1,5 @@
 """The page's decisions, which are pure functions of its modules."""
 
-from __future__ import annotations
-
 from vgpu_testkit.kubectl.page import Page
 
 LAYOUTS = {

@@ -1,7 +1,5 @@
 """The free memory that the page shows: it adds up, has one value everywhere, and is visible at every width."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.model.cluster import Cluster, DevicePluginNode, Gpu, GpuHolder, read_cluster

@@ -1,7 +1,5 @@
 """Usage beside allocation: totals, trends, namespaces, idle shares and oversubscription."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -12,8 +12,6 @@ overrides `running_cluster` to return `control_plane`. Consecutive modules of a 
 whatever it changes outside the default namespace. The cluster stops before a module that does not use it.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """The admission policies of our components, on a real API server: which pods they deny, and which they admit."""
 
-from __future__ import annotations
-
 import copy
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The commands that messages recommend exist in kubectl and Helm, and following `why` solves the problem."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from itertools import takewhile

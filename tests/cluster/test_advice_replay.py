@@ -4,8 +4,6 @@ The nodes have no kubelet, so advice that needs usage reads the model. Its comma
 role, and so do those that `resize` and `why` print there. VGPU_REPLAY_CASES=N replays N cases of each kind.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """One node with lazy and eager claims: NRI comes and goes, feature gates change, and running pods keep what they have."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

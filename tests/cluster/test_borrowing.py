@@ -4,8 +4,6 @@ The card has 7786 MiB. `llm` has 1Gi and `photos` 512Mi, each with a maximum of 
 uses 600 MiB, and 384 stay free for a context. So `llm` can reach 5266 MiB, and `photos` 4754. Sizes include contexts.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from pathlib import Path

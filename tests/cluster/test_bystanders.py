@@ -3,8 +3,6 @@
 The first node is the pool. node-b and node-c keep NVIDIA's real device plugin. The control runs before the installation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path

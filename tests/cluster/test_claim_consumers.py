@@ -1,7 +1,5 @@
 """dra-plugin's account finds the pods of a claim on a real API server."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from collections.abc import Callable

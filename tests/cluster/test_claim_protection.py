@@ -1,7 +1,5 @@
 """The role `edit` cannot take a claim or its GPU from under a running pod, and Kubernetes still releases both."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shlex

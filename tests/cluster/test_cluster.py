@@ -1,7 +1,5 @@
 """The test cluster itself: its node runs pods, it survives the end of its components, and it leaves nothing behind."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ A binding condition makes that moment last until the test ends it. The control p
 its shipped permissions. kubelet is simulated, because a real one would need a driver for the binding condition's device.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import tempfile

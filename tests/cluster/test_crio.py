@@ -1,7 +1,5 @@
 """A real kubelet on a real CRI-O, with the product installed by its Helm chart."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The product as a user installs it: by its manifests and images, updated, broken and repaired."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Pods that request `nvidia.com/gpu` on a real kubelet get GPUs from device-plugin, whatever dies meanwhile."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Devices on a real cluster: the API server keeps every field of a slice, and the scheduler never allocates a GPU twice."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`kubectl vgpu doctor` on a real installation that is broken step by step."""
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -1,7 +1,5 @@
 """The manual's listings show each workload that a switch to or from the driver must change, and no other."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

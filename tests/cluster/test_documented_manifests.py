@@ -1,7 +1,5 @@
 """The manifests in the manual, those of other stacks too: pods have the limits that they name."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Two pods never get one device, even if the scheduler allocates it twice, as 1.37 can after a failed PreBind."""
 
-from __future__ import annotations
-
 import uuid
 
 import pytest

@@ -1,7 +1,5 @@
 """An administrator drains a GPU by a DeviceTaintRule. The control plane does the work, and dra-plugin does not hinder it."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Dynamic MIG from a claim to a container and back, with the shipped manifests. Only gpu-setup is privileged."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """A real API server accepts our Events, and a user finds them by describing the object that was rejected."""
 
-from __future__ import annotations
-
 from vgpu_simulator.cluster.api import Object
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
 

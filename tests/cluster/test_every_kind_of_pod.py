@@ -1,7 +1,5 @@
 """`kubectl vgpu` beside twenty pods of every kind: it has an answer for each, and agrees with the other sources."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Each manifest of examples, applied unchanged, gives a running pod with the limits that it requests."""
 
-from __future__ import annotations
-
 import base64
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Who may create an extension, and what the policies and the webhook respond, on a real API server. No node is involved."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A GPU, its driver or a program fails under a Deployment. Each test follows the printed remedy, and the pod then works."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

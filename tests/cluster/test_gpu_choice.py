@@ -1,7 +1,5 @@
 """Shares choose between the used machine's two cards, in a pool with only shares, on a real API server and scheduler."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

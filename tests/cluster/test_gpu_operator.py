@@ -1,7 +1,5 @@
 """The product, installed by its manifests, on a node laid out by NVIDIA's GPU Operator and under NVIDIA's container runtime."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

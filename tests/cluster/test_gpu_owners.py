@@ -1,7 +1,5 @@
 """A GPU moves from claims to `nvidia.com/gpu` and back with pods running, and is never given to two of them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vgpu_simulator.cluster.api import Object

@@ -1,7 +1,5 @@
 """A GPU fails and recovers on a real cluster: the scheduler avoids it, and kubelet shows it in the status of its pods."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_simulator.cluster.api import Object

@@ -1,7 +1,5 @@
 """Real Helm installs the chart in place of the device plugin, runs CUDA, then upgrades, rolls back and uninstalls under a pod."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Admission policies stand in for the SCC restricted-v2. tests/architecture/test_render_openshift.py covers our own SCCs.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

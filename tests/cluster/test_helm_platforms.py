@@ -3,8 +3,6 @@
 No node has the driver's label, so only the webhook and the hooks run.
 """
 
-from __future__ import annotations
-
 import base64
 import subprocess
 import sys

@@ -4,8 +4,6 @@ The release has an external enforcement library, and the upgrade selects the bui
 node-b serves memory-only shares. All other pods run on the first node.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """While nothing happens on the node, the API server's audit log has no write of ours."""
 
-from __future__ import annotations
-
 import os
 import time
 

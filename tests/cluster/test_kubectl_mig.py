@@ -1,7 +1,5 @@
 """`kubectl vgpu` on a node whose GPUs 4 to 7 create MIG instances on demand."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """`kubectl vgpu` reaches the API server wherever the real kubectl does. A gateway on loopback stands in for the cluster."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

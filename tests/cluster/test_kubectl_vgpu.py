@@ -1,7 +1,5 @@
 """`kubectl vgpu` on a real cluster: one command answers each question, and users see only what they are permitted to."""
 
-from __future__ import annotations
-
 import json
 import tarfile
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A node switches to an external enforcement library, loses it together with its image, and returns to the built-in one."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 test_documented_manifests.py runs some of the pods.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """A borrower's maximum in the real API server: the webhook's match conditions, the admission policies and LimitRanger."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The nodes are Node objects without a kubelet, with one GPU each and dra-plugin's own ResourceSlices.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
 

@@ -1,7 +1,5 @@
 """A node boots without NVIDIA's kernel module. NVIDIA's real runtime then cannot create dra-plugin's container."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The monitor on a real cluster, from its image and its manifests: it agrees with the claims and with NVML."""
 
-from __future__ import annotations
-
 import subprocess
 from typing import Any
 

@@ -1,7 +1,5 @@
 """GPUs that containers share by CUDA's Multi-Process Service, with the stand-in for NVIDIA's control program."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vgpu_simulator.cluster.kubernetes import Cluster

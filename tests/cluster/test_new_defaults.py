@@ -3,8 +3,6 @@
 The cluster has all three cases: pods with unrequested GPUs, a share beyond a quota, and a collector without the key.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 VGPU_HINT_SEEDS=N compares N random queues with and without hints.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -5,8 +5,6 @@ They cover gpu-test1 to gpu-test5, gpu-test-mps, gpu-test7 and gpu-test8 as v1, 
 gpu-test6 runs with `minor` in place of `index`. The others need passthrough, ComputeDomains, consumable shares or a removed API.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The controls have no GPU: `dns` runs from the start, and `database` leaves 200Mi of the node's memory unrequested.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Another GPU stack on the node of a real cluster: new claims get none of its GPUs until it leaves. Running pods keep theirs."""
 
-from __future__ import annotations
-
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request

@@ -3,8 +3,6 @@
 The nodes are Node objects without a kubelet. Pods request CPU, so that without packing the scheduler prefers the emptiest node.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator

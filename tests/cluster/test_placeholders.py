@@ -1,7 +1,5 @@
 """components/karpenter and autoscaling with the real API server and scheduler. tests/autoscalers adds the real Karpenter."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from functools import partial

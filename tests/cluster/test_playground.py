@@ -1,7 +1,5 @@
 """`make playground` as its user meets it: it comes up by itself, its commands work, and Ctrl-C leaves nothing."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

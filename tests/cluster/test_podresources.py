@@ -1,7 +1,5 @@
 """A real kubelet's podresources answer agrees with the grants, and has the form that the stand-in kubelet gives it."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """The real scheduler while a node switches between both kinds, whole GPUs only and shares only, under allocated claims."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

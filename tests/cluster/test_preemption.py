@@ -1,7 +1,5 @@
 """Which pods the alpha feature gate DRAPreemption can preempt. It exists from Kubernetes 1.38: `make test-cluster K8S=1.38`."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 import pytest

@@ -1,7 +1,5 @@
 """The manual's example of preemption, installed by the chart, with packing, spreading, node hints and a GPU budget."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

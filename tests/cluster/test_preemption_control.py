@@ -3,8 +3,6 @@
 benchmarks/preemption.py compares the times of the same cases.
 """
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from functools import partial

@@ -3,8 +3,6 @@
 VGPU_PREEMPTION_SEEDS=200 compares that many random clusters with brute force.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from contextlib import ExitStack, closing

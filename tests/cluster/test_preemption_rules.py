@@ -4,8 +4,6 @@ VGPU_PREEMPTION_PENDING=50 adds that many competing pods to each side, and runs 
 how long each side took.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from concurrent.futures import ThreadPoolExecutor

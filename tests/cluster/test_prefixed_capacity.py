@@ -1,7 +1,5 @@
 """From Kubernetes 1.38, a request may name a capacity with the driver's prefix: `make test-cluster K8S=1.38`."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_simulator.node.manifests import GIB

@@ -1,7 +1,5 @@
 """A namespace with a quota on GPUs gets only what that quota counts, until it has a budget. A real API server decides."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

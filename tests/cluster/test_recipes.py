@@ -3,8 +3,6 @@
 The applications do not run. Each pod has a stand-in for its image and command.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import yaml

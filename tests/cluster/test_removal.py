@@ -1,7 +1,5 @@
 """`kubectl delete -k` removes the product, and leaves on a node only what docs/operate/install.md#uninstall lists."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_simulator.cluster.kubernetes import Cluster

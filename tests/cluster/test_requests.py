@@ -1,7 +1,5 @@
 """What a claim can request: one of several alternatives, and admin access. Mistaken requests are rejected with a reason."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

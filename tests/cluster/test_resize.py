@@ -1,7 +1,5 @@
 """Resize, attach and detach by a user with the role `edit`, under Pod Security `restricted`, a ResourceQuota and a GPU budget."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Objects that come back from a backup without their owners, and manifests that are applied again over mutated objects."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A tenant starts a pod with the short form, and follows the advice of `recommend` and `why` as it is printed."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -3,8 +3,6 @@
 These tests need the Git history, but no cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Our three services are replaced as by a DaemonSet with maxSurge, while pods come and go."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import time

@@ -1,7 +1,5 @@
 """The self-test, a resize, a budget and a full share on a pool that publishes only shares."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

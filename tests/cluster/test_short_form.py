@@ -1,7 +1,5 @@
 """The short form on the installed product, as a user types it."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The driver works in another namespace with site settings, and its admission policies and webhook still apply."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """A real API server accepts the ResourceSlices of every GPU model, and the stand-in accepts and rejects the same slices."""
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Callable

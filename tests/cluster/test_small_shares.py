@@ -1,7 +1,5 @@
 """Small shares fill a GPU's memory and can be resized, with the setting that `why` and `resize` name."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

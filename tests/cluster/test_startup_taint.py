@@ -1,7 +1,5 @@
 """components/startup-taint on a real cluster: when a pending share is scheduled, and what dra-plugin's token may do to Nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from functools import partial

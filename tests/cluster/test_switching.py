@@ -4,8 +4,6 @@ They replace the device plugin. The tests that switch a node wait the five minut
 device plugin.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """On a node with Talos's layout, README's values fail at once with the remedy, and those of the page for Talos work."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A user with only the role `view` sees the usage of their namespace's pods, which dra-plugin writes to the claims' status."""
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Callable, Iterator

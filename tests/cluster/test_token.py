@@ -1,7 +1,5 @@
 """What a real API server lets dra-plugin's token do: its own work, and nothing in the name of another node or component."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from functools import partial

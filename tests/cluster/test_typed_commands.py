@@ -4,8 +4,6 @@ Commands are in blocks marked `sh`. A block marked `text` after one shows some l
 other, as a reader types them. Commands that cannot run here are listed in `vgpu_testkit.manual`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """A pod that has NVIDIA's runtime class and requests no GPU is kept off our nodes, and told why. A real API server decides."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

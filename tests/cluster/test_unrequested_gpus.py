@@ -3,8 +3,6 @@
 The handler `nvidia` is plain runc here. test_new_defaults has NVIDIA's real runtime.
 """
 
-from __future__ import annotations
-
 from vgpu_simulator.cluster.api import Object
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Namespace, claim_spec, pod, request
 from vgpu_testkit.containerd import vgpu_node

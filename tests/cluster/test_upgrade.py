@@ -1,7 +1,5 @@
 """An upgrade from the last release and a rollback, as docs/operate/upgrade.md describes them, under running pods."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

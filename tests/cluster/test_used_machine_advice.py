@@ -1,7 +1,5 @@
 """The owner of a full card follows the advice of `why`, `recommend` and `resize`, and keeps all services."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The main job on a real cluster: a program in a container reads exactly the limits that the scheduler allocated."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -3,8 +3,6 @@
 One round of ten pods each; `make kill-table` has ten of 30. Later rounds kill later in the pods' lives. At the end is a table.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections import Counter

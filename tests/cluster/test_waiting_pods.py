@@ -1,7 +1,5 @@
 """No pod waits while there is room for it: the real control plane, and two replicas of the webhook with the shipped deadlines."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import closing

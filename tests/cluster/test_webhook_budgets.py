@@ -1,7 +1,5 @@
 """The GPU budget of a namespace on a real API server, which asks two webhooks in turn."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial

@@ -1,7 +1,5 @@
 """The webhook validates claims and their templates for a real API server. Each rejected one has an accepted counterpart."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The webhook as a user installs it, from its manifests and image. Killing, replacing or removing it blocks no request."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Legacy quotas, renamed resources and warnings for workloads, on a real API server with two webhook replicas."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A pod that requested a share has it or is rejected, whatever other webhooks and Kubernetes' admission plugins do."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

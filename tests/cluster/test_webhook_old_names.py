@@ -1,7 +1,5 @@
 """Pods that request GPUs by the names of vgpu-manager and HAMi, on a real cluster: they run with the share that they name."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Iterator, Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """Old resource names where no node of ours is needed: what they leave, which GPUs they get, and who waits for the webhook."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """What Kubernetes backs off from during an outage of the webhook starts when it is back. The deadlines are the shipped ones."""
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

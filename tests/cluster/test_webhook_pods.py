@@ -3,8 +3,6 @@
 The cluster has no GPUs but those that a test writes into a ResourceSlice. So pods are scheduled, and never start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

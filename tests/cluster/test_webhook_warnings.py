@@ -1,7 +1,5 @@
 """What the webhook only warns of, since a claim may wait for it: what `kubectl create` prints, and then creates."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -6,8 +6,6 @@ A pod has a scheduling gate while `why` runs, and the scheduler itself makes eve
 ways that delay a pod, and never in ways that admit one.
 """
 
-from __future__ import annotations
-
 import os
 from argparse import Namespace
 from collections import Counter

@@ -1,7 +1,5 @@
 """A cluster whose API server drops shared counters: each GPU is published in one form, and a restart writes nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

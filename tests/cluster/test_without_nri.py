@@ -1,7 +1,5 @@
 """A node whose container runtime has no NRI: pods have their vGPUs through partitions that are made at Prepare."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterator

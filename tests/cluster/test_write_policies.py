@@ -1,7 +1,5 @@
 """What a real API server lets the chart's service accounts write. test_token has dra-plugin's. None of our services runs."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """The usage in a claim's status outlives the dra-plugin that wrote it, and every release of `kubectl vgpu` reads it."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 The release's own code computes its side, from the same inventories, options and pool configurations.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

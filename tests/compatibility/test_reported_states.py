@@ -1,7 +1,5 @@
 """The files in `reported/`, as release 0.5.0 writes them. Never change these names or contents."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Files that earlier commits wrote decode without loss, and every format version has a fixture."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Today's dra-plugin process takes over the state that an earlier commit left on a node."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each fixture is the ConfigMap's `data`, as the code of that version wrote it. Never edit or regenerate one.
 """
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 

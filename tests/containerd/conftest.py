@@ -1,7 +1,5 @@
 """A real container runtime for every test below this folder: each release line of containerd, and CRI-O."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """The cases that test_nested_pids.py runs in a nested PID namespace, together with the runtime and our services."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager

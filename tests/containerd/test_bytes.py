@@ -3,8 +3,6 @@
 Ways round the preloaded library (a copied loader, a user namespace of the container's own) are not tested here.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

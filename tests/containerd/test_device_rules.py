@@ -1,7 +1,5 @@
 """The device cgroup lets a container open the device nodes of its own GPU, and no other GPU's."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

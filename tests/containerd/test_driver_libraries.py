@@ -1,7 +1,5 @@
 """Programs in a container find the driver's libraries, whatever libc the image has, and have their limit with each."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Containers on a node without NRI, in client mode: which registrations are rejected, and what a container cannot change."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

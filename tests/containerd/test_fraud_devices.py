@@ -1,7 +1,5 @@
 """Devices, privileges and names that a vGPU container must not have, and false registrations: one case of each."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import stat

@@ -1,7 +1,5 @@
 """Copied and made-up grants, and a second container on one request: one case of each."""
 
-from __future__ import annotations
-
 from grpclib.const import Status
 
 from vgpu_simulator.node.manifests import Manifest

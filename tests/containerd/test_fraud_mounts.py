@@ -3,8 +3,6 @@
 One case of each way that the runtime has to mount. `test_create_check` and `test_start_check` list all paths.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterator

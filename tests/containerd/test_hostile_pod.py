@@ -1,7 +1,5 @@
 """One hostile pod keeps no other tenant from starting containers with their limits and registering processes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

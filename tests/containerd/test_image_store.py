@@ -1,7 +1,5 @@
 """Several containerds share the layers of one unpacked archive, and none can take them from the others."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

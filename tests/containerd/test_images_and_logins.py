@@ -1,7 +1,5 @@
 """A share's library and settings reach programs that do not read /etc/ld.so.preload, or that run after a login."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Pods whose containers are too large for the list that containerd sends to a plug-in that connects."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_simulator.pods import ContainerSpec

@@ -1,7 +1,5 @@
 """A container's partition outlives a hundred restarts, Synchronize reports faults, and Unprepare waits for containers."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from itertools import cycle, islice

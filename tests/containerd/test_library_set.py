@@ -1,7 +1,5 @@
 """The external library is installed from vgpu-manager's image as it is. An update or a switch harms no running container."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import sys

@@ -1,7 +1,5 @@
 """The main job on real containerd: a program in a container reads the limits that its claim requested, as root or not."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from pathlib import Path

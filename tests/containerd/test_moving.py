@@ -1,7 +1,5 @@
 """A node is switched between NRI and no NRI, at rest and during a burst of pods. The pods keep their limits."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace

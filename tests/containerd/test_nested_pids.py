@@ -1,7 +1,5 @@
 """A node that runs in a PID namespace of its own, as on Talos with workload isolation, has shares only if their limits hold."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

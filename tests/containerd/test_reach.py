@@ -11,8 +11,6 @@ Not shown here:
 * What the API server allows dra-plugin: see `deploy/kustomize/base/rbac.yaml`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

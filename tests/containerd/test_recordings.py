@@ -1,7 +1,5 @@
 """Real containerd still sends the recorded NRI messages that other tests replay."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

@@ -1,7 +1,5 @@
 """A directory of the host that is removed, or replaced, while a container has it mounted: what is seen, and what mends it."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Sequence
 from pathlib import Path

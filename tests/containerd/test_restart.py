@@ -1,7 +1,5 @@
 """Containers that follow each other on one request: restarts in place, init before app, and stops that were not reported."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

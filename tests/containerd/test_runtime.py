@@ -1,7 +1,5 @@
 """The containerd of these tests runs pods as kubelet asks, and shows a rename in a mounted folder inside the container."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -3,8 +3,6 @@
 The GPU Operator's plugin has index 10 and adds CDI devices. Source: nvidia-container-toolkit 1.20, cmd/nvidia-ctk-installer.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A second containerd, such as Docker's, takes the NRI socket of the runtime that runs the node's pods."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A container with shares of several claims has one partition, which lies in one of the claims."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from pathlib import Path

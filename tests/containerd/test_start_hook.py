@@ -1,7 +1,5 @@
 """CRI-O's start hook, where a container or the runtime's configuration could get in its way."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 So would every container of the node, with containerd 2.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Containers in each way to assign partitions: with or without NRI, in client or cgroup mode."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections import Counter

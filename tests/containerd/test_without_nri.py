@@ -1,7 +1,5 @@
 """While part of the create path is unavailable, no vGPU container runs without limits, and other containers are unaffected."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path

@@ -3,8 +3,6 @@
 The CDI spec is that of a claim which has one of its own: docs/dev/state.md#cdi-specs.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The enforcement library's header states the layout and the paths that vgpu_state defines."""
 
-from __future__ import annotations
-
 import runpy
 from pathlib import Path
 

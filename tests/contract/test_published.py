@@ -1,7 +1,5 @@
 """Our interface definitions say what the published ones say: same names, numbers and types, wherever we have an entry."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The limits file, byte for byte, against files written by hand from the enforcement library's table of offsets."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import replace

@@ -3,8 +3,6 @@
 engine.sh gives them an engine, and namespaces that they share with it.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable
 from pathlib import Path

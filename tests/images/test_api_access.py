@@ -1,7 +1,5 @@
 """dra-plugin in its image, with an API server over TLS."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

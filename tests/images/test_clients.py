@@ -1,7 +1,5 @@
 """The manual's commands for krew and crane, with the real programs. They read only local files and servers on loopback."""
 
-from __future__ import annotations
-
 import io
 import os
 import re

@@ -1,7 +1,5 @@
 """`docker compose up` on a GPU host that never had this project: our images tell the story of `make demo`."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """What is in the images."""
 
-from __future__ import annotations
-
 import json
 import tarfile
 from collections import Counter

@@ -1,7 +1,5 @@
 """A real cluster with our services, our webhook with packing and legacy names, KubeRay, and Kueue as recipes/kueue sets it up."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

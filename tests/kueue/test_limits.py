@@ -1,7 +1,5 @@
 """What docs/operate/queues.md says that Kueue counts, and cannot count."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_simulator.cluster.api import Object

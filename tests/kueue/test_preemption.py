@@ -1,7 +1,5 @@
 """components/preemption beside Kueue: a queued pod can be a victim, and an admitted one can preempt."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

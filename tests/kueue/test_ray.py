@@ -1,7 +1,5 @@
 """The Ray recipes under the real KubeRay operator, also in Kueue's queue. Ray itself is a stand-in."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

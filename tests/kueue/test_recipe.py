@@ -1,7 +1,5 @@
 """The files of recipes/kueue, unchanged: quotas and preemption for whole GPUs and shares, also beside a GPU budget."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """What Kueue charges for the short form with the transformations of recipes/kueue, and what the pods then get."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The shipped file of each architecture under the real glibc 2.17. `make test-library-platforms` runs these."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

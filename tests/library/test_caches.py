@@ -1,7 +1,5 @@
 """Pools and graphs keep freed memory for reuse. The share has 2,048 MiB, of which a context takes 256."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.library.container import Driver

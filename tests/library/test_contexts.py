@@ -1,7 +1,5 @@
 """Contexts count against the share, and GPUs without a share have none. A context takes 256 of the share's 2,048 MiB."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.library.container import Driver

@@ -1,7 +1,5 @@
 """Small stream-ordered allocations skip their checks while the share has room. It has 2,048 MiB, and a context takes 256."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

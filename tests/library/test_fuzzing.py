@@ -1,7 +1,5 @@
 """Seeded damage to all that the library parses. It must never crash, or lift the limit."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The library changes nothing in a process but the driver's answers."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 

@@ -1,7 +1,5 @@
 """The library reads dra-plugin's limits file, and fails CUDA without a valid one."""
 
-from __future__ import annotations
-
 import pytest
 
 pytestmark = pytest.mark.privileged

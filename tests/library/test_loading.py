@@ -1,7 +1,5 @@
 """Every way to the driver reaches the hooks, and the loader otherwise behaves as it would without the library."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import struct

@@ -3,8 +3,6 @@
 Unless a test says otherwise, the share has 2,048 MiB, of which a context takes 256.
 """
 
-from __future__ import annotations
-
 import pytest
 
 pytestmark = pytest.mark.privileged

@@ -1,7 +1,5 @@
 """The monitor reads the ledger that the library really writes."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 

@@ -1,7 +1,5 @@
 """How much of a GPU's time a share with `cores` gets. docs/dev/pacing.md has the rules."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

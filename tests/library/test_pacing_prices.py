@@ -1,7 +1,5 @@
 """What a launch is charged, and when that changes. Each process has a virtual clock, so `seconds` is exact."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.library.pacing import OBSERVER

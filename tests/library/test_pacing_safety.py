@@ -1,7 +1,5 @@
 """What the compute limit must not do to a program. Each process has a virtual clock, so `seconds` is exact."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.library.pacing import OBSERVER

@@ -1,7 +1,5 @@
 """Threads and processes that allocate at the same time. The share has 2,048 MiB, of which each context takes 256."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.library.answers import answer, listening

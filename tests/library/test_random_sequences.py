@@ -1,7 +1,5 @@
 """Seeded sequences of allocations, frees, forks, kills and resizes in several processes, against a model of the share."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 

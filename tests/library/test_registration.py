@@ -1,7 +1,5 @@
 """A process registers at cuInit. It goes on with its limit without a verdict, and fails after a rejection."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """Rules for the library's source."""
 
-from __future__ import annotations
-
 import re
 from graphlib import TopologicalSorter
 from pathlib import Path

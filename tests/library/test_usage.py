@@ -1,7 +1,5 @@
 """Whose memory counts for a container, and how often NVML is asked. A context takes 256 of the share's 2,048 MiB."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 

@@ -1,7 +1,5 @@
 """Compares the table of NVML errors and the mock with NVIDIA's nvml.h, with real libraries, and with the calls in our source."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import subprocess

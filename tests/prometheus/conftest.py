@@ -1,7 +1,5 @@
 """A real Prometheus that has scraped real processes of ours, on which containers use GPUs."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import socket

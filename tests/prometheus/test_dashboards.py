@@ -1,7 +1,5 @@
 """The dashboards: Prometheus answers each of their queries, and what the queries name is there."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`kubectl vgpu report` on histories in a real Prometheus. Each expected value follows by hand from its history."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

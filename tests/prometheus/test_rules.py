@@ -1,7 +1,5 @@
 """The alerts and recording rules: each metric and label that they name is there, and each alert fires when it should."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The manual's query for an HPA or KEDA, in a real Prometheus."""
 
-from __future__ import annotations
-
 import json
 import re
 import urllib.parse

@@ -1,7 +1,5 @@
 """dra-plugin's ResourceSlices and the webhook's claims in kube-scheduler's real DRA allocator, for each supported release."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import AsyncIterator, Sequence

@@ -1,7 +1,5 @@
 """kube-scheduler's real DRA allocator, in each supported release, allocates the devices of every GPU model in every mode."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

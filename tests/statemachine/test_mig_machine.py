@@ -4,8 +4,6 @@ After each step the driver has exactly the instances of the prepared claims and 
 only its own. The variables of test_state_machine.py apply.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from collections import Counter

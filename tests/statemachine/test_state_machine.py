@@ -3,8 +3,6 @@
 Each example has 50 steps. VGPU_STATE_MACHINE_EXAMPLES chooses how many run, VGPU_STATE_MACHINE_SEED other ones.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import uuid

@@ -1,7 +1,5 @@
 """A process that the zygote forks behaves like one that was executed."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

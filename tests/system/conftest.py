@@ -1,7 +1,5 @@
 """A fake node with one real dra-plugin process per test."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """For the tests of single modules: temporary files in memory, a disk that is full, and a heap that is not frozen."""
 
-from __future__ import annotations
-
 import os
 import resource
 import subprocess

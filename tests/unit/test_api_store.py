@@ -1,7 +1,5 @@
 """The store of the fake API servers rejects what a real API server rejects, so that no client's test passes by its kindness."""
 
-from __future__ import annotations
-
 from urllib.parse import parse_qsl
 
 import pytest

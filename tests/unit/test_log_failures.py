@@ -1,7 +1,5 @@
 """The test kit recognizes each form in which Python prints an error, also in the log format of a container runtime."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

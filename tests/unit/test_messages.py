@@ -1,7 +1,5 @@
 """The test kit's `Mentions` accepts any wording, but no wrong fact."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.messages import Mentions

@@ -1,7 +1,5 @@
 """The mutation runner reports what the tests of a small module miss."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

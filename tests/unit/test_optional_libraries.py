@@ -1,7 +1,5 @@
 """The rule that leaves out the tests that need a missing library, in a pytest of its own."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

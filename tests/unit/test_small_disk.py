@@ -1,7 +1,5 @@
 """The test kit's full disk stays full."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 

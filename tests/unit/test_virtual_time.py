@@ -1,7 +1,5 @@
 """The test kit's virtual clock advances only when the event loop has nothing else to wait for."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import threading

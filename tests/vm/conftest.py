@@ -1,7 +1,5 @@
 """The guest of run.sh as a GPU node, first under crun and then under runc."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path

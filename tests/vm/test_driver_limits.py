@@ -3,8 +3,6 @@
 The kernel and its controller are real. The test module stands in for NVIDIA's driver, so this proves nothing about a real GPU.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

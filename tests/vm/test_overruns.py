@@ -1,7 +1,5 @@
 """With components/stop-overruns, the kernel kills an offender and nothing else, under runc and crun. NVML is the mock."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A share on cgroup v2 with systemd and AppArmor, under runc and crun."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

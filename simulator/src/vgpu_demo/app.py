@@ -1,7 +1,5 @@
 """The command line of `vgpu-demo`."""
 
-from __future__ import annotations
-
 import argparse
 import io
 import os

@@ -1,7 +1,5 @@
 """The pod with README's one line, and the claim that it gets. The webhook's own code converts it; the scheduler is simulated."""
 
-from __future__ import annotations
-
 from datetime import date
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The steps of the demo in their order, on a node with 8 H100 and the container runtime and services that the caller has."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Draws the node as text: each GPU, and which containers have a share of it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from vgpu_demo.scene import GIB, DemoPod

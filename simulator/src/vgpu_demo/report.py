@@ -1,7 +1,5 @@
 """Prints and checks what the demo shows. A failed check ends the demo with what was expected and what was seen."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

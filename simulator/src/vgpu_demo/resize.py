@@ -1,7 +1,5 @@
 """The demo's resize: an extension raises the limits of a running container, and its removal lowers them again."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Sets up the node of the demo in a temporary directory, runs the demo and reports the result."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import sys

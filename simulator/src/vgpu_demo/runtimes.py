@@ -1,7 +1,5 @@
 """Chooses and starts the container runtime of the demo: real containerd if it can run here, else a simulated runtime."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Reads the pods of the demo from the example manifests, and works out which limits each container must have."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The steps of the demo. Each step shows, and checks, something that a platform engineer asks about."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Starts our three processes. When one ends, it is started again alone, as kubelet does with the containers of a pod."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """What a user sees inside a container: nvidia-smi, and a CUDA program that keeps running while the demo goes on."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from vgpu_demo.story import Running, Story

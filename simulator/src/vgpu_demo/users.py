@@ -1,7 +1,5 @@
 """The end of the demo: programs use the GPUs, and `vgpuctl top` says who they are."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

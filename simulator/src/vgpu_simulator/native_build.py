@@ -1,7 +1,5 @@
 """Compiles the simulator's C programs. The package ships their sources, so that installing it needs no compiler."""
 
-from __future__ import annotations
-
 import os
 import platform
 import shutil

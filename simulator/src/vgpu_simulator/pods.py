@@ -3,8 +3,6 @@
 Knows no wire format and no runtime.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Waits for a condition by checking it again and again, for conditions that nothing reports."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable

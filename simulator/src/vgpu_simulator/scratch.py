@@ -1,7 +1,5 @@
 """Chooses the temporary directory for simulated nodes, whose sockets and programs do not work in every directory."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

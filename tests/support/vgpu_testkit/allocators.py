@@ -1,7 +1,5 @@
 """The releases of kube-scheduler's DRA allocator that tests/schedulers/build.sh builds."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -3,8 +3,6 @@
 A board is one of the simulator's GPU models, or a fixture of the mock NVML: a100x4 (40 GB), a100-80gbx1, h100x8 or a30x1.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, replace
 

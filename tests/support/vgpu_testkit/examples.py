@@ -1,7 +1,5 @@
 """The manual's YAML blocks, each classified by its top-level keys. Fragments are completed."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from dataclasses import dataclass

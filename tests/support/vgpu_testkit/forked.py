@@ -3,8 +3,6 @@
 A forked program skips interpreter startup and shutdown, so each product also keeps tests that start it with `subprocess`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import functools

@@ -1,7 +1,5 @@
 """gpu-setup as a process on a fake node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

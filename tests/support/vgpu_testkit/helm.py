@@ -1,7 +1,5 @@
 """Runs the real Helm: the one on PATH, or the one that `make helm` has installed."""
 
-from __future__ import annotations
-
 import functools
 import json
 import os

@@ -1,7 +1,5 @@
 """The shell commands in the manual, in the order in which the cluster test runs them."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Asserts the facts of a message without its wording, which exactly one other test pins."""
 
-from __future__ import annotations
-
 import re
 from typing import Self
 

@@ -1,7 +1,5 @@
 """A node with a real dra-plugin without privileges and a real gpu-setup. Its first two H100 are in MIG mode."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shutil

@@ -4,8 +4,6 @@ Source: pkg/securitycontextconstraints of openshift/apiserver-library-go (Septem
 openshift/cluster-kube-apiserver-operator.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Iterable, Iterator
 from typing import Any

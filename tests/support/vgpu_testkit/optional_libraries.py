@@ -4,8 +4,6 @@ A test needs a library if it, or a program that it starts, tries to import it, a
 one that passes without the library still counts. pytest's last line says so: "9 passed, 2 left out for lack of cel-expr-python".
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import tempfile

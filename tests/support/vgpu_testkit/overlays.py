@@ -1,7 +1,5 @@
 """Builds a user's overlay with the real kustomize."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

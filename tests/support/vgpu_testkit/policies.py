@@ -1,7 +1,5 @@
 """Applies some of the chart's admission policies to a cluster, without the services."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable, Iterator

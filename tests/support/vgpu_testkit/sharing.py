@@ -1,7 +1,5 @@
 """A claim's configuration for time-slicing and MPS, in NVIDIA's format."""
 
-from __future__ import annotations
-
 from typing import Any
 
 NVIDIA = "gpu.nvidia.com"

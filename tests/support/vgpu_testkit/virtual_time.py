@@ -9,8 +9,6 @@ It cannot see other processes, or other threads. Wait for those inside `paused()
 The package looptime does not fit: it lets real time pass during thread pool jobs, which every service here uses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 import time

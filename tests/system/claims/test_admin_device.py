@@ -1,7 +1,5 @@
 """The device `admin` at a real dra-plugin: all GPUs of a busy node, for claims with adminAccess only."""
 
-from __future__ import annotations
-
 import uuid
 
 from vgpu_simulator.node.manifests import Manifest, whole

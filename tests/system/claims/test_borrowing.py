@@ -1,7 +1,5 @@
 """Loans through a real dra-plugin and the mock NVML of an H100. The cgroups are plain directories, so a kill is only recorded."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from functools import partial

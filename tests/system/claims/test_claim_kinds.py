@@ -1,7 +1,5 @@
 """Claims for shares, whole GPUs and MIG devices at a real dra-plugin: what kubelet gets, and what is rejected or waits."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import suppress

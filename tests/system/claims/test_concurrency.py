@@ -3,8 +3,6 @@
 Each hang lasts until the test ends it, so a call that returns has not waited for it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json

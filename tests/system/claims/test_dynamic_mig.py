@@ -1,7 +1,5 @@
 """Claims for MIG placements at a real dra-plugin and gpu-setup: the instance exists exactly as long as the claim is prepared."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -1,7 +1,5 @@
 """A dra-plugin process resizes a container and attaches a GPU, with usage from NVML and Events in the API server."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """kubelet calls Unprepare for a force-deleted pod while its containers still run."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

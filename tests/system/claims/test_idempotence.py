@@ -1,7 +1,5 @@
 """A repeated call of kubelet, the runtime or registry gets the same answer and writes nothing."""
 
-from __future__ import annotations
-
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 from vgpu_testkit.dra.calls import STOPPED
 from vgpu_testkit.faults import trees

@@ -1,7 +1,5 @@
 """What people see of their GPUs when they run nvidia-smi in a container of a simulated node."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

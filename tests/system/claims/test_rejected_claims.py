@@ -1,7 +1,5 @@
 """Every rejection of Prepare names the claim, the field, the value found and the values allowed, and leaves nothing behind."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

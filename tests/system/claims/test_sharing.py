@@ -1,7 +1,5 @@
 """Time-slicing and MPS by a claim's configuration, with the real dra-plugin, gpu-setup and MPS processes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

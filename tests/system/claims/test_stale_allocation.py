@@ -1,7 +1,5 @@
 """After a forced deletion, a claim can be allocated again while kubelet still has it prepared, and does not call Prepare."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

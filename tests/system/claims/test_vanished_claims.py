@@ -1,7 +1,5 @@
 """dra-plugin unprepares a claim that kubelet forgot, but only when the API server says that the claim is gone."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

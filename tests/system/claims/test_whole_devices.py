@@ -1,7 +1,5 @@
 """Containers with a whole GPU or a MIG device, on a node without nri-plugin and without the enforcement library."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

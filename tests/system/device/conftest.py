@@ -1,7 +1,5 @@
 """A fake node with one real device-plugin process per test."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from pathlib import Path

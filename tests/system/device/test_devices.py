@@ -1,7 +1,5 @@
 """What kubelet is told of the devices, and what containers get for them, by a real device-plugin."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

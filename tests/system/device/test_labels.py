@@ -1,7 +1,5 @@
 """The node's labels follow what device-plugin advertises."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vgpu_simulator import polling

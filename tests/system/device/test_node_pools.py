@@ -1,7 +1,5 @@
 """A real device-plugin follows the node label that selects its configuration."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

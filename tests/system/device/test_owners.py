@@ -1,7 +1,5 @@
 """Only one service at a time allocates a GPU, even while it moves from dra-plugin to device-plugin with pods running."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

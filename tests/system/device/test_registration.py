@@ -1,7 +1,5 @@
 """kubelet has the node's GPUs whenever it can have them: whatever is restarted, killed or removed."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

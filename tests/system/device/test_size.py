@@ -1,7 +1,5 @@
 """A real device-plugin with as many replicas as kubelet can receive, and with more."""
 
-from __future__ import annotations
-
 from vgpu_proto import deviceplugin as api
 from vgpu_simulator import polling
 from vgpu_testkit.device.bench import GPU, DeviceBench

@@ -1,7 +1,5 @@
 """device-plugin on a GB10, for which NVML reports no memory size."""
 
-from __future__ import annotations
-
 import json
 
 from vgpu_simulator.node.folders import FIXTURES

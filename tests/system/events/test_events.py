@@ -1,7 +1,5 @@
 """Rejections and faults that concern a user become Events of the object that the user looks at, without secrets."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from typing import Any

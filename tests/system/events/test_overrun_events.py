@@ -1,7 +1,5 @@
 """An overrun, from the mock NVML through a real dra-plugin to the API server. The cgroups are plain directories."""
 
-from __future__ import annotations
-
 from vgpu_simulator import polling
 from vgpu_testkit.dra.bench import Container, half_a_gpu
 from vgpu_testkit.zygote.timers import OVERRUN_POLL

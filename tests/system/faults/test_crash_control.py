@@ -1,7 +1,5 @@
 """The preloaded library that ends a process at a chosen file-system call counts only calls that change the watched folders."""
 
-from __future__ import annotations
-
 import errno
 import signal
 import subprocess

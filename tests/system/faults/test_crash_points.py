@@ -1,7 +1,5 @@
 """dra-plugin is killed before each of its file-system calls in turn. A restart and a retry then end as a clean run does."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """When a disk call fails, only its operation fails. It names path and errno, leaves nothing half done, and works later."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """dra-plugin on a file system that is really full. Needs root, which may mount one."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Claims whose devices are set up at Prepare are released on a full disk, and on a full /run. Needs root."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import AsyncIterator

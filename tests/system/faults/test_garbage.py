@@ -1,7 +1,5 @@
 """dra-plugin's four sockets under garbage: the process lives, does not grow, and still serves an earlier client."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """dra-plugin or gpu-setup is killed at each step of a claim with dynamic MIG devices. No instance is left behind."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """dra-plugin is killed before each file-system call of its start, on the worst tree that a predecessor may leave."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -1,7 +1,5 @@
 """A node with eight H100, of which the first two are in MIG mode, and a real gpu-setup."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

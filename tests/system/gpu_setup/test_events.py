@@ -1,7 +1,5 @@
 """The XIDs of a GPU with MIG instances reach dra-plugin through gpu-setup, once each."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """What dra-plugin and the monitor report about dynamic instances. dra-plugin polls NVML only at its start."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """gpu-setup creates and destroys MIG instances in the mock NVML, through crashes, errors, resets and reboots."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import stat

@@ -1,7 +1,5 @@
 """How many NVML calls gpu-setup makes, and when it ends its session."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What each NVML error of the calls that only gpu-setup makes costs."""
 
-from __future__ import annotations
-
 import pynvml
 import pytest
 

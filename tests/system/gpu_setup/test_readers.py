@@ -1,7 +1,5 @@
 """Without privileges, dra-plugin and the monitor know MIG devices from gpu-setup's file."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """gpu-setup sets time slices with nvidia-smi, and restores them."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

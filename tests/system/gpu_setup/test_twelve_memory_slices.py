@@ -1,7 +1,5 @@
 """gpu-setup and dra-plugin on two RTX PRO 6000, whose MIG placements span twelve memory slices."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The driver is unloaded, and the same or another version is loaded, while dra-plugin serves."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

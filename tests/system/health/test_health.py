@@ -1,7 +1,5 @@
 """The health of GPUs in a real dra-plugin: which events taint a GPU, what survives a restart, and when the taint goes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

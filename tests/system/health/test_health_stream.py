@@ -1,7 +1,5 @@
 """The health stream to kubelet: it reports each device, as a pod's status would show it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

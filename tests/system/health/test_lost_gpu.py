@@ -1,7 +1,5 @@
 """Claims on a GPU that NVML has lost are rejected by name. All other claims keep working, even after dra-plugin restarts."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests whose services have a bug. `test_tracebacks.py` runs them in a pytest process of their own, and checks which fail."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import fields
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A traceback of a service fails the test during which it was logged, unless that test expects it."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A node with a real dra-plugin and a real monitor."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

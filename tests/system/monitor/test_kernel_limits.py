@@ -1,7 +1,5 @@
 """The monitor reports the memory limits that a real dra-plugin sets in the cgroup controller dmem."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The monitor agrees with dra-plugin and with NVML, and goes on while one of them does not answer."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

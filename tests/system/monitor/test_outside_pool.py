@@ -1,7 +1,5 @@
 """The monitor alone on a node that another project's device plugin serves."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`vgpuctl` on a node with a real dra-plugin: it asks the monitor, and knows the claims also when all processes are down."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

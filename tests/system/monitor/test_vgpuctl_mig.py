@@ -1,7 +1,5 @@
 """`vgpuctl` on a node with dynamic MIG and a claim for the device `admin`."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator

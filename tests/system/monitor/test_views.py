@@ -3,8 +3,6 @@
 The ResourceSlices are a real dra-plugin's. The pod uses 1 GiB of GPU 5, or of a MIG device on it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 from argparse import Namespace

@@ -1,7 +1,5 @@
 """Whether a claim is prepared with NRI or without it, where nri-plugin is late, and where NRI support is off."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """A grant that was copied to another pod on the same GPU: kubelet's answer decides, where kubelet answers."""
 
-from __future__ import annotations
-
 import pytest
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError

@@ -3,8 +3,6 @@
 A rejected call changes nothing, and its message contains no grant's secret.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Every rejection of RecordStart, ReleasePartition and RecordPids: its status and message. A rejected call changes nothing."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 

@@ -1,7 +1,5 @@
 """dra-plugin with feature gates off: what stops, and what goes on."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_simulator.kubelet.values import KubeletRefusal

@@ -1,7 +1,5 @@
 """The optional and unknown fields of the calls from nri-plugin and registry, which may be of another version."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """After a start every claim is fully prepared or fully undone, whatever was left before. A corrupt file harms one claim only."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """With components/gpu-operator, an ordinary SIGTERM costs one read of the Node, whether or not the API server responds."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A start that cannot succeed prints one sentence and exits with 1, with a wrong command line with 2. There is no traceback."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Callable

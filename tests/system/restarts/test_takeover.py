@@ -1,7 +1,5 @@
 """Two dra-plugins on one node, and the sockets by which kubelet finds the active one."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """dra-plugin on GPUs whose driver reserves memory, and on GPUs with unified memory."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Taints of unhealthy GPUs in the ResourceSlices, over restarts of dra-plugin and outages of the API server."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

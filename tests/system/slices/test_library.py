@@ -1,7 +1,5 @@
 """What a node publishes while its external library is missing, and how dra-plugin restores the built-in one."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Another GPU stack comes to the node and leaves it: new claims get no GPU in between, and prepared ones keep theirs."""
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

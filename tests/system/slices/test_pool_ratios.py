@@ -1,7 +1,5 @@
 """A real dra-plugin follows the ratios of its node pool, while claims are prepared."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """dra-plugin publishes the node's GPUs to an API server, and is not ready where it may not."""
 
-from __future__ import annotations
-
 import re
 
 from vgpu_simulator import polling

@@ -1,7 +1,5 @@
 """dra-plugin removes its node's startup taint once the node can serve, and reports why it cannot."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

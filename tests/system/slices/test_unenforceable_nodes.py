@@ -1,7 +1,5 @@
 """A node on which containers could run without their limits allocates no shares and says why. Whole GPUs are unaffected."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 

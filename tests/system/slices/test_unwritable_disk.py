@@ -1,7 +1,5 @@
 """A node whose disk is full or read-only gets no new GPU pods, says why, and recovers by itself. Needs root."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

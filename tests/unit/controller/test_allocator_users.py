@@ -1,7 +1,5 @@
 """Placeholders, preemption, node hints and `why` agree on whether random claims fit on an idle node."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

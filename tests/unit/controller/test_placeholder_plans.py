@@ -1,7 +1,5 @@
 """Which placeholders the controller wants, and which pods it denies a node."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

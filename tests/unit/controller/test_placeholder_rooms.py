@@ -1,7 +1,5 @@
 """Which placeholders remain while the scheduler fills new nodes."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.autoscaling.world import GPU_TAINT, POOL, STARTUP, TYPE, WHOLE, World

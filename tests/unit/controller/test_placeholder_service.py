@@ -1,7 +1,5 @@
 """The placeholders' job on an in-memory API server, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import suppress

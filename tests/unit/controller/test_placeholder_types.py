@@ -1,7 +1,5 @@
 """Which instance types the placeholders let Karpenter launch."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """The preemption job and its requests, on an in-memory API server with a virtual clock. The tests act as the scheduler."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """A gRPC server on a real socket whose one method does what the test says."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path

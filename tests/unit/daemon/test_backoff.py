@@ -1,7 +1,5 @@
 """The reconnect schedule, and pauses that differ from node to node."""
 
-from __future__ import annotations
-
 from itertools import islice
 
 import pytest

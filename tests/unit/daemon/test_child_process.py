@@ -1,7 +1,5 @@
 """A program that hangs is terminated, also where its parent may not signal it."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

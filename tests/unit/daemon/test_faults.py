@@ -1,7 +1,5 @@
 """A lasting fault is logged once."""
 
-from __future__ import annotations
-
 import asyncio
 
 from vgpu_daemon import waiting

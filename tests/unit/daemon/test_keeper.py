@@ -1,7 +1,5 @@
 """The process that starts a killed service again, as the images run it."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

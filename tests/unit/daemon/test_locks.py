@@ -1,7 +1,5 @@
 """The second instance gets the lock when the first one has ended."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import fcntl

@@ -1,7 +1,5 @@
 """A container that causes very many operations leaves room for what is told of the others."""
 
-from __future__ import annotations
-
 import pytest
 import structlog
 from structlog.typing import EventDict

@@ -1,7 +1,5 @@
 """Unused memory is returned, and long-lived objects are not collected again. Each test needs a process of its own."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

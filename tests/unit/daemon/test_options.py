@@ -1,7 +1,5 @@
 """Where an option's value comes from, and what a wrong command line gets."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence

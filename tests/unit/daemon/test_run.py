@@ -1,7 +1,5 @@
 """Exit codes, signals and error messages of a daemon, in a real process."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """nri-plugin and registry stay exactly as long as dra-plugin waits for its tenants."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A published unix socket accepts connections at once, and its path is never empty."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

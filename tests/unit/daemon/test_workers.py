@@ -1,7 +1,5 @@
 """Work in threads: what has a queue in common runs one after the other, also when callers are cancelled."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

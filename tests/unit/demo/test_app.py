@@ -1,7 +1,5 @@
 """What `vgpu-demo` reports when it cannot start. `make test-pip` runs the demo itself."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform

@@ -1,7 +1,5 @@
 """`vgpu-demo --hardware`, as a user runs it, over the mock driver."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

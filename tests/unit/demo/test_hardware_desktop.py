@@ -1,7 +1,5 @@
 """`vgpu-demo --hardware` on a card of 8 GB that drives a desktop."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`vgpu-demo --hardware` with a driver that fails, hangs or crashes, with signals, and beside other jobs."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The hardware check's verdict on NVML's samples of two busy processes."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_hardware_check.policy.samples import Sample, validate_samples

@@ -1,7 +1,5 @@
 """What the demo prints. `make test-restricted` and `make test-pip` run the demo itself."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Which GPUs device-plugin leaves to the claims that still have them."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path, PurePosixPath

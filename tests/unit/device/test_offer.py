@@ -1,7 +1,5 @@
 """Which devices an `Advertisement` advertises as healthy, and which it allocates."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Registration with a kubelet that is exiting."""
 
-from __future__ import annotations
-
 import asyncio
 import select
 import socket

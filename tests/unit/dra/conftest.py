@@ -1,7 +1,5 @@
 """A node on disk for the state of dra-plugin."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path

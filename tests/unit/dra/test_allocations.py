@@ -1,7 +1,5 @@
 """Which claims occupy devices of this node, as read from the API server."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """How the library tells its container's processes from others: by registry's list, else by the cgroups that the node has."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

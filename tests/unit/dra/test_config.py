@@ -1,7 +1,5 @@
 """argv and environment as what dra-plugin is told; a value that is not of its form is one sentence naming the option."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """dra-plugin evicts our tenants only for a driver upgrade. tests/cluster/test_gpu_operator.py runs it under kubelet."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from functools import partial

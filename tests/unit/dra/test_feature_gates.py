@@ -1,7 +1,5 @@
 """Which features are on: upstream's names, Kubernetes' form, and every fault of what was requested in one message."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_daemon.run import BadUsage

@@ -1,7 +1,5 @@
 """An idle node's API requests do not depend on its claims. benchmarks/idle_requests.py measures their average rate."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vgpu_testkit.api.idle_node import count_requests

@@ -1,7 +1,5 @@
 """A node switches between shares only, whole GPUs only and both, and the scheduler never allocates a GPU in both kinds."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The listening sockets that the next dra-plugin goes on with."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from pathlib import Path

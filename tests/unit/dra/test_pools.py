@@ -1,7 +1,5 @@
 """The named configurations of dra-plugin, the stored ratios, and the lock under which they change."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

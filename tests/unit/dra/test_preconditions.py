@@ -1,7 +1,5 @@
 """Which runtimes and SELinux settings leave a node without shares. Labels and mounts are those of the runtimes' sources."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -6,8 +6,6 @@ Each row triggers one rejection. A rejection of these modules without a row fail
 What the operator reads when a service does not start is in test_config, test_feature_gates and tests/system/restarts.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

@@ -1,7 +1,5 @@
 """Which runtime versions can run shares. The texts are of the forms that Nodes report."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_dra.preconditions.runtime import Runtime

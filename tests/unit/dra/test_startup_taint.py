@@ -1,7 +1,5 @@
 """When the startup taint is removed, and how often dra-plugin writes and reports. tests/system has what the node must offer."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

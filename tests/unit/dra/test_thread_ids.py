@@ -1,7 +1,5 @@
 """A node whose driver reports thread IDs keeps its shares, and warns for as long as it has that driver."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

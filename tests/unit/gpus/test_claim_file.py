@@ -1,7 +1,5 @@
 """Which files in the CDI directory belong to claims of ours."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_gpus import claim_file

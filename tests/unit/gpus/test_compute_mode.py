@@ -1,7 +1,5 @@
 """Who may compute on a GPU."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

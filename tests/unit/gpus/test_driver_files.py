@@ -1,7 +1,5 @@
 """Which files of the driver are found on a node."""
 
-from __future__ import annotations
-
 import platform
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What slices, limits, labels and MPS make of the driver's reserve, and of facts that NVML does not report."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Killing the processes of an MPS control daemon. No signal is sent: the calls are recorded."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

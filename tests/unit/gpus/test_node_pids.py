@@ -1,7 +1,5 @@
 """In a nested PID namespace, the kernel modules and the PIDs that they report decide whether limits can hold."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

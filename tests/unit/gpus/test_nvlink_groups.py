@@ -1,7 +1,5 @@
 """The NVLink groups of known machines, as the inventory reads them from the NVML mock, and what may change them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

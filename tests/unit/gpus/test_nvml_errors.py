@@ -1,7 +1,5 @@
 """Injects each error of each NVML call into the mock, and compares what all readers then report with the table."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Iterator
 from itertools import count

@@ -1,7 +1,5 @@
 """How threads share the one NVML session."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

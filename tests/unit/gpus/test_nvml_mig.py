@@ -1,7 +1,5 @@
 """Which MIG devices are read of a GPU, and which are left out with a reason."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What is read of a GPU: from NVML, and from the kernel where NVML means something else."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any

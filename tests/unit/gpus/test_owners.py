@@ -1,7 +1,5 @@
 """Which service advertises a GPU, by the two options of the operator."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_gpus.owners import Owner, Owners, parse_owners

@@ -1,7 +1,5 @@
 """The processes on one GPU: a failing or hanging NVML is an error, never an empty list."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What the driver tells a container about its processes, by what the kernel says of the driver's module."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

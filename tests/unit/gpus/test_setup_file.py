@@ -1,7 +1,5 @@
 """How the readers treat gpu-setup's status file as it ages and changes."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The scores of pairs of GPUs, and what is read of them from NVML."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

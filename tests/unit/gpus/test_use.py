@@ -1,7 +1,5 @@
 """What the GPUs and the processes on them use, as NVML tells it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The inventory while NVML answers, fails and hangs."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """What follows from an XID: by NVIDIA's catalogue, and by the rules of the operator."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_gpus.xid_catalogue import REMEDIES, Remedy

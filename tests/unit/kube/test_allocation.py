@@ -1,7 +1,5 @@
 """Which devices of a ResourceClaim are for this driver, and the message of each rejection."""
 
-from __future__ import annotations
-
 import copy
 from decimal import Decimal
 from typing import Any

@@ -1,7 +1,5 @@
 """The metric by which an alert names a service that cannot reach the API server."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import AsyncExitStack, suppress

@@ -1,7 +1,5 @@
 """What a namespace may have of GPUs by its labels, and what a claim takes of that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 import pytest

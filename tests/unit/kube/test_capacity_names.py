@@ -1,7 +1,5 @@
 """Since Kubernetes 1.38, `manager.nvidia.com/memory` and `memory` name the same capacity."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube import fields

@@ -1,7 +1,5 @@
 """How each answer of an API server reaches the caller."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

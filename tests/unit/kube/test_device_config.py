@@ -1,7 +1,5 @@
 """Opaque configuration: what is accepted, what is rejected at which path, and which entry counts for a request."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

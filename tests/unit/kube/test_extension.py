@@ -1,7 +1,5 @@
 """The Extension configuration, as its author writes it, and the companion's command."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The value of manager.nvidia.com/use-gpu selects the same GPUs with and without the CEL library."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.cel.gpu_choice import parse_choice, read_selector

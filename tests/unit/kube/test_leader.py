@@ -1,7 +1,5 @@
 """Which replica runs its work, and when: on a virtual clock, against the in-memory API server."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The part of a GPU's compute that a MIG device has."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.mig import compute_percent

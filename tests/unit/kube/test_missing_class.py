@@ -1,7 +1,5 @@
 """The message for a device class that does not exist."""
 
-from __future__ import annotations
-
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_kube.requests.limits import explain_class
 

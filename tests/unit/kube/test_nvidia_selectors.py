@@ -1,7 +1,5 @@
 """The translation of selectors that were written for NVIDIA's DRA driver."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.cel import matching

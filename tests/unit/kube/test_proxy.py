@@ -4,8 +4,6 @@ The expected values are the results of golang.org/x/net/http/httpproxy v0.57.0 b
 k8s.io/apimachinery v0.37.2.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.http.proxy import proxy_for

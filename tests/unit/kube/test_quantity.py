@@ -1,7 +1,5 @@
 """Kubernetes quantities as whole numbers."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.quantity import format_size, parse_quantity, round_up_to_mib, shown_bytes, shown_quantity

@@ -1,7 +1,5 @@
 """A request that the API server throttles is repeated after `Retry-After`, and nothing else is."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing

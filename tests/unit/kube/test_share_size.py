@@ -1,7 +1,5 @@
 """The minimum share of a GPU, and the error message for a smaller request."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube import share_size

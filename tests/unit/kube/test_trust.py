@@ -1,7 +1,5 @@
 """Which API servers the services and `kubectl vgpu` trust, over real TLS and with the shipped periods."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from contextlib import aclosing, asynccontextmanager

@@ -1,7 +1,5 @@
 """A terminal for the tests of `kubectl vgpu`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

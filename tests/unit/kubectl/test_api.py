@@ -1,7 +1,5 @@
 """How `kubectl vgpu` reads the API server: through the user's own kubectl, which no other user can reach."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

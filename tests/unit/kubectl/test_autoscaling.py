@@ -1,7 +1,5 @@
 """`doctor` and `why` beside Cluster Autoscaler and Karpenter."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

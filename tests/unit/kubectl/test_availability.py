@@ -1,7 +1,5 @@
 """What the views call free, and what they show of device plugins and MIG without a monitor."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

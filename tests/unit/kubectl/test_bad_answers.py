@@ -1,7 +1,5 @@
 """One pod that answers nonsense neither keeps `kubectl vgpu` from answering nor commands the user's terminal."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import unicodedata

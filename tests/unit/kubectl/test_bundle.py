@@ -1,7 +1,5 @@
 """The archive for a support case has what helps, and nothing secret."""
 
-from __future__ import annotations
-
 import json
 import tarfile
 from pathlib import Path

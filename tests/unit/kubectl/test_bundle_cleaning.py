@@ -1,7 +1,5 @@
 """What a support bundle keeps of a user's pod."""
 
-from __future__ import annotations
-
 from vgpu_kubectl.commands.bundle.cleaning import clean_pod
 from vgpu_testkit.kubectl.documents import (
     Object,

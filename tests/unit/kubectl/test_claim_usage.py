@@ -1,7 +1,5 @@
 """What a user sees who cannot query the monitors: the usage in the status of their namespace's claims."""
 
-from __future__ import annotations
-
 import json
 import time
 from dataclasses import replace

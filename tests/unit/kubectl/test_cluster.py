@@ -1,7 +1,5 @@
 """How slices, claims, nodes and pods add up to allocations and budgets."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`kubectl vgpu` as a user types it, with a stand-in for kubectl that answers from documents."""
 
-from __future__ import annotations
-
 import json
 import signal
 from dataclasses import replace

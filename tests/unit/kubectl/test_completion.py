@@ -1,7 +1,5 @@
 """What a shell offers after `kubectl vgpu`, when kubectl runs `kubectl_complete-vgpu`."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.kubectl.terminal import Terminal

@@ -1,7 +1,5 @@
 """kubectl's conventions: references such as pod/NAME, -n, -A, and flags in any position."""
 
-from __future__ import annotations
-
 import json
 from argparse import ArgumentTypeError
 

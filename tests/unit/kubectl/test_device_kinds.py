@@ -1,7 +1,5 @@
 """`why` and the self-test on node pools that publish one device kind."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_dra.settings import PublishSettings

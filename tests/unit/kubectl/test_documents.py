@@ -1,7 +1,5 @@
 """GPUs and claims are read from the text of a page, whatever names and data others have chosen."""
 
-from __future__ import annotations
-
 import json
 import threading
 from typing import Any

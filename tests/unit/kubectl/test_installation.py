@@ -1,7 +1,5 @@
 """Finding the installation's namespace, and `kubectl vgpu version`."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

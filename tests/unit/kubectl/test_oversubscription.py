@@ -1,7 +1,5 @@
 """Every view marks capacity that exceeds the hardware."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What `kubectl vgpu describe` attributes to each container."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """`kubectl vgpu quiet` waits until no container of a node is being stopped."""
 
-from __future__ import annotations
-
 import signal
 from argparse import Namespace
 from datetime import datetime, timedelta

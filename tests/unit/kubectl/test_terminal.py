@@ -1,7 +1,5 @@
 """What every command has in common: a fast start, clean lines, and progress only on a terminal."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """kubectl vgpu repeats a throttled request after `Retry-After`, for as long as a user would wait."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection

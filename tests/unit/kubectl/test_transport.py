@@ -1,7 +1,5 @@
 """Requests from a pod without kubectl, and the errors for an API server that does not respond."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

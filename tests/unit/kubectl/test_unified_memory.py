@@ -1,7 +1,5 @@
 """`kubectl vgpu` on a node with a GB10, which is published whole and with a memory size of 0."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.kubectl.documents import claim, slice_of, waiting_claim

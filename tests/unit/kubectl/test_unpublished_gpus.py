@@ -1,7 +1,5 @@
 """The GPUs that dra-plugin does not publish, from its real metric."""
 
-from __future__ import annotations
-
 import pytest
 from prometheus_client import generate_latest
 

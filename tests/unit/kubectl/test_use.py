@@ -1,7 +1,5 @@
 """How the monitors' usage is attributed to holders, and summarized."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """`vgpuctl` on a node whose processes are down: it reads the records of the claims."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

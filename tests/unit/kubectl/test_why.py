@@ -1,7 +1,5 @@
 """Why a pod waits for a GPU, in a sentence that names the number that does not fit."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The stand-in kubelet registers a correct plugin and rejects each invalid one with kubelet's message."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """The stand-in kubelet validates Prepare and Unprepare responses, and remembers claims, as kubelet does."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The stand-in kubelet's connections to a plugin: which instance is called, what a lost one means, bytes like grpc-go's."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The stand-in kubelet remembers claims as long as kubelet does and hands their CDI ids to containers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

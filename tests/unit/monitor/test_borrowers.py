@@ -1,7 +1,5 @@
 """The monitor reports a borrower's share and maximum, while dra-plugin moves the limit in its file."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path, PurePosixPath

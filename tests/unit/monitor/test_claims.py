@@ -1,7 +1,5 @@
 """The claims and their holders, as they are on disk now."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 from pathlib import Path, PurePosixPath

@@ -1,7 +1,5 @@
 """What the monitor is told by its command line and environment."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The names of containers, from kubelet's links to their logs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vgpu_monitor.policy.facts import NamedContainer

@@ -1,7 +1,5 @@
 """What containers may use of their GPUs, and what they use."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The monitor reads the kernel's GPU memory limits, and compares them with the limits files."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import dataclass, replace
 from pathlib import Path

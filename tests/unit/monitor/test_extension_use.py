@@ -1,7 +1,5 @@
 """The monitor and `vgpuctl` count an extension's record for its target, once."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """How much of each GPU is allocated, and which GPUs are shown."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which container a process on a GPU belongs to."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The health of the GPUs, as reported by the service that advertises them."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Peaks, idle time and time at the limits, and for how long they are remembered."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

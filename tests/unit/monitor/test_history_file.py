@@ -1,7 +1,5 @@
 """The history file never stops the monitor."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The time that containers were at their limits."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from vgpu_monitor.policy.limit_clock import LimitClock

@@ -1,7 +1,5 @@
 """The metrics that are made of a usage."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from prometheus_client.exposition import generate_latest

@@ -1,7 +1,5 @@
 """Which container gets the utilization that NVML attributes to the MPS server."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Idle time, peaks and advice from the mock NVML's samples, each of which names one process."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The utilization file, which running containers have mapped, across restarts of the monitor."""
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path

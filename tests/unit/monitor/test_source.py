@@ -1,7 +1,5 @@
 """A source that hangs or fails reports it, and is polled again."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

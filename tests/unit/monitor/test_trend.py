@@ -1,7 +1,5 @@
 """The usage of a GPU by minute."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from vgpu_monitor.policy.trend import Trends

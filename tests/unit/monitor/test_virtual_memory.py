@@ -1,7 +1,5 @@
 """The memory beside the GPU, read from a file that the container's owner controls."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

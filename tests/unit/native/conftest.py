@@ -1,7 +1,5 @@
 """Fake nodes that use the native programs, and programs that run on them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Graphics processes on the simulated GPU."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each expected text is what the program of driver 550.163.01 answered on a machine without a GPU.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -1,7 +1,5 @@
 """A fake node has its files and device nodes where a real one has them."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The NVML mock delivers events to a health watcher."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

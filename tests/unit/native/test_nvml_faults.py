@@ -1,7 +1,5 @@
 """The NVML mock fails, hangs and changes while a program uses it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What the NVML mock says of a GPU's health, and which driver its library serves."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Creating and destroying MIG instances in the mock NVML. Expected values are from nvml.h and NVIDIA's MIG User Guide."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What the NVML mock says of MIG devices, and what it rejects."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

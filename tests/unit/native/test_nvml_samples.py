@@ -1,7 +1,5 @@
 """The mock NVML gives each utilization sample to one process."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

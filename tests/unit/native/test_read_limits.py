@@ -1,7 +1,5 @@
 """The limits reader on files put together byte by byte from the offset table of the enforcement library."""
 
-from __future__ import annotations
-
 import json
 import struct
 import subprocess

@@ -1,7 +1,5 @@
 """`nvidia-smi compute-policy` on a simulated node. Options and exit statuses are from its help and its manual page."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from pathlib import Path

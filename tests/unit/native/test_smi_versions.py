@@ -3,8 +3,6 @@
 runc opens the source, mounts it, and rejects the container if the file was deleted in between.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Fixtures: a run directory, a stand-in runtime, a stand-in dra-plugin, and nri-plugin itself."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The debug socket's name passes from one instance of nri-plugin to the next."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 from contextlib import suppress

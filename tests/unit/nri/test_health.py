@@ -1,7 +1,5 @@
 """The answers of the probes, as time goes on."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The decisions about calls of the runtime, as tables."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_nri import hook_rules

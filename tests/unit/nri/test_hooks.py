@@ -1,7 +1,5 @@
 """The plugin between a runtime and a dra-plugin, over real sockets: what each hook requests, returns and rejects."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

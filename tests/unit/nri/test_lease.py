@@ -1,7 +1,5 @@
 """What dra-plugin is told of a session: the live containers, that the session lives, and releases that it has missed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """Every call of the runtime gets an answer, also a malformed one, and also when a part of nri-plugin fails."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

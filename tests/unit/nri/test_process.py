@@ -1,7 +1,5 @@
 """The real process: it reports why it cannot start, and ends on SIGTERM."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """One instance of nri-plugin from waiting for its lock to its end, and what its endpoint answers meanwhile."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

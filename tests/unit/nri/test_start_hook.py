@@ -1,7 +1,5 @@
 """What nri-plugin passes on for a runtime that ignores a rejected start: the hook, and errors that need an Event."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_proto import nri

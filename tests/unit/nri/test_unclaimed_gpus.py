@@ -1,7 +1,5 @@
 """A container that names GPUs in its environment keeps them only if it has requested one, or is a node agent."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_proto import nri

@@ -1,7 +1,5 @@
 """The placement benchmark turns the scheduler's decisions into figures, and compares them with the targets."""
 
-from __future__ import annotations
-
 from vgpu_placement.figures import Decision, Point, allocated_at, curve, room_until
 from vgpu_placement.report import Measured, Results, table
 from vgpu_placement.scenarios import Replay, Throughput

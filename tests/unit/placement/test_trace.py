@@ -1,7 +1,5 @@
 """The placement benchmark reads traces in the openb format, generates one, and draws the order of the pods."""
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Fixtures: a node's files, registry on real sockets, and its clients."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager

@@ -1,7 +1,5 @@
 """Registrations by the UUID of a partition that was made at Prepare, over real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Mapping

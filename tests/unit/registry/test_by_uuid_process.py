@@ -1,7 +1,5 @@
 """Registrations of an eager claim's containers, with registry and the library's client as real processes."""
 
-from __future__ import annotations
-
 import signal
 from dataclasses import replace
 

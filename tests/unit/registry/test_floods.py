@@ -1,7 +1,5 @@
 """registry's socket is open to every container with a share. A container that floods it must not harm the others."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """How many calls are held, and for how long."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

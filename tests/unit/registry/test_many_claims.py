@@ -1,7 +1,5 @@
 """A registration reads the files of the caller's own pod, however many claims the node has. A socket proves no identity."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

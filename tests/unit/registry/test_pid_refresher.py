@@ -1,7 +1,5 @@
 """The periodic check of PID lists, with a real claims tree and a stand-in for dra-plugin on a real socket."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -1,7 +1,5 @@
 """Who may register, as a table of all cases with their messages."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

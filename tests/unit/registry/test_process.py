@@ -1,7 +1,5 @@
 """The real process: how it starts, stops and is replaced, and that it survives hostile bytes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import select

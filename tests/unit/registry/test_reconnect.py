@@ -1,7 +1,5 @@
 """registry is back within a second of dra-plugin, after an outage of any length. The timers are the shipped ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_daemon import handover, run, sockets

@@ -1,7 +1,5 @@
 """Registrations over real sockets, with /proc and the cgroups as files of the test and a stand-in for dra-plugin."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Mapping

@@ -1,7 +1,5 @@
 """Rejected registrations over the real socket, with their status and message."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Mapping

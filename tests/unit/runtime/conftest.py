@@ -1,7 +1,5 @@
 """A stand-in runtime for each test, in a folder whose path leaves room for sockets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager

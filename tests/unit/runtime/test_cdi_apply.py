@@ -1,7 +1,5 @@
 """The changes that CDI devices make to an OCI configuration, and which devices of a folder can be used."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

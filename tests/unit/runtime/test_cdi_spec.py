@@ -1,7 +1,5 @@
 """The stand-in runtime accepts and rejects a CDI file as the library in containerd does."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Containers of the stand-in runtime: what is inside, what can be changed, how they end."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

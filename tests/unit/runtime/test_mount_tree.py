@@ -1,7 +1,5 @@
 """The tree of links that replaces the mounts of a container without namespaces."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

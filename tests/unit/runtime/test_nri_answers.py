@@ -1,7 +1,5 @@
 """How the stand-in runtime treats the answers of NRI plugins: adjustments, rejections and malformed ones."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import struct

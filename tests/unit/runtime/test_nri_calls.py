@@ -1,7 +1,5 @@
 """Which events the stand-in runtime reports to NRI plugins, in which order, and what it waits for."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The stand-in runtime's NRI messages have the form of those that real containerd sent."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which NRI plugins the stand-in runtime accepts, and which it disconnects: late, dead and malformed ones."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager

@@ -1,7 +1,5 @@
 """How a container without namespaces finds its files, and what its image is made of."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The stand-in runtime's fake /proc and cgroups show a container's processes as a host's would."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Awaitable, Callable, Iterator

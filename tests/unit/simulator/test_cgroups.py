@@ -1,7 +1,5 @@
 """The cgroup of a test cluster, in a directory that looks like the cgroup v2 tree of a machine with systemd."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

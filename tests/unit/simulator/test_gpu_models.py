@@ -1,7 +1,5 @@
 """The GPU models answer through the mock NVML as their recordings do, and a user's model file is validated."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

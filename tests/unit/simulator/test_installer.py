@@ -1,7 +1,5 @@
 """The command of the image vgpu-simulator: which GPUs a node gets, and what it leaves alone."""
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

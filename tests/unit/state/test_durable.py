@@ -1,7 +1,5 @@
 """Writes on a real disk are atomic, and an error names the path and the errno."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

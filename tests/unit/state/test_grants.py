@@ -1,7 +1,5 @@
 """The env entries that contain a grant. The literal values are those of examples/."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_state import grants

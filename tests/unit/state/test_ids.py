@@ -1,7 +1,5 @@
 """Malformed identifiers are rejected. The message names the field and the allowed form."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """The mount that a process sees at a path, from its mount table."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_state import mountinfo

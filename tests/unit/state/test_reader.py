@@ -1,7 +1,5 @@
 """Reading the claims/ tree, also with links and special files in it."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path, PurePosixPath
 

@@ -1,7 +1,5 @@
 """The bytes of the file in which the enforcement library finds the load of the GPUs."""
 
-from __future__ import annotations
-
 import struct
 
 from vgpu_state.files import sm_util

@@ -1,7 +1,5 @@
 """The usage document, which one version writes and another one reads."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

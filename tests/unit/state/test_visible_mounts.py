@@ -1,7 +1,5 @@
 """All mounts of a table at once: the answers must be those of a walk to each single path, as the kernel does it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from hypothesis import given, settings

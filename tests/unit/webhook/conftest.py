@@ -1,7 +1,5 @@
 """An in-memory API server on a virtual clock, for the tests of the webhook's handlers."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

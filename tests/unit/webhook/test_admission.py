@@ -1,7 +1,5 @@
 """The wire format of an AdmissionReview."""
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -1,7 +1,5 @@
 """The webhook's options."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_daemon.run import BadUsage

@@ -1,7 +1,5 @@
 """The webhook's rules for extensions, companion pods and the hotplug device."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

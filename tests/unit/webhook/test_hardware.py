@@ -1,7 +1,5 @@
 """What GPUs the cluster has, kept up to date by its ResourceSlices."""
 
-from __future__ import annotations
-
 from vgpu_kube.requests.hardware import Hardware, read_slice
 from vgpu_testkit.webhook.slices import H100, L4, gpu, slice_of
 

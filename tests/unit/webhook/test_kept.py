@@ -1,7 +1,5 @@
 """What the webhook caches of objects that have more fields than its validators read."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

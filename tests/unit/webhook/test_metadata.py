@@ -1,7 +1,5 @@
 """Our annotations, labels and resources get a warning if they are misspelt, or on an object that does not read them."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Which requests no GPU of a cluster can ever serve. test_webhook_claims has the usual ones, on a real API server."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

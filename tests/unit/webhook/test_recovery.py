@@ -1,7 +1,5 @@
 """A replica that starts makes Kubernetes retry the pods and claims that were rejected while it was unavailable."""
 
-from __future__ import annotations
-
 import pytest
 from structlog.testing import capture_logs
 

@@ -1,7 +1,5 @@
 """What a request of a claim is, by the selectors of its device class and its own."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

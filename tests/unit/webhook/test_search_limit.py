@@ -1,7 +1,5 @@
 """Requests for MIG placements that could stall the scheduler are rejected. benchmarks/mig_search.py measures the others."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.cel.matching import class_selector

@@ -1,7 +1,5 @@
 """CEL selectors as the scheduler evaluates them, on a device as dra-plugin describes it."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.cel.matching import Unknown, evaluate, matches, read_device

@@ -1,7 +1,5 @@
 """A Job of shares behind a slow API server, with the shipped timeouts. The control is a namespace without a limit."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

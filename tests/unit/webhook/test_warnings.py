@@ -1,7 +1,5 @@
 """Claims, templates, pods and workloads get a warning for a GPU that they would waste."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

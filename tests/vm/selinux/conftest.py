@@ -1,7 +1,5 @@
 """The guest with SELinux enforcing, first on containerd with runc and then on CRI-O with crun."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A confined client of the MPS control daemon, with the mounts that device-plugin gives it. The daemon is the stand-in."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 

@@ -1,7 +1,5 @@
 """Confined tenants under Debian's SELinux policy, with the shipped security contexts."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Assembles the controller: the enabled jobs, which run only in the elected replica, and its probes and metrics."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

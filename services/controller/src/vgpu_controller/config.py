@@ -1,7 +1,5 @@
 """The configuration of the controller, from the command line and the environment."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Builds the Events that the controller's jobs write about a pod. Pure."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Protocol
 

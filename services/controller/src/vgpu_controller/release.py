@@ -3,8 +3,6 @@
 The chart runs it before an uninstall, and before an upgrade that disables preemption.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

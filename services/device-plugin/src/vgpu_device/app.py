@@ -1,7 +1,5 @@
 """The device-plugin process: constructs its parts, starts them in order, and runs its background tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

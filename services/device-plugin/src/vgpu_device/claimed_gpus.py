@@ -3,8 +3,6 @@
 Reads the `claims/` tree, which dra-plugin writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from pathlib import Path, PurePosixPath
 

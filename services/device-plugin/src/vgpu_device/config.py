@@ -1,7 +1,5 @@
 """The options of device-plugin: its own, and NVIDIA's flags and environment, which may change with the configuration file."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 An `Advertisement` combines the settings, the GPUs and the node's files. It is immutable: every change produces a new one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 

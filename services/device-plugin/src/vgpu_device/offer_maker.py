@@ -1,7 +1,5 @@
 """Builds an `Advertisement` from the node's state: reads the driver's files and the topology, and writes the CDI files."""
 
-from __future__ import annotations
-
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path

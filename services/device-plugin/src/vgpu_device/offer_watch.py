@@ -1,7 +1,5 @@
 """Keeps the `Advertisement` up to date, and passes its devices on to kubelet."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

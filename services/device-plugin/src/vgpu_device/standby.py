@@ -4,8 +4,6 @@ device-plugin has no lock: a new instance replaces the CDI files, and kubelet us
 driver's files, it would make all devices unhealthy and yet be Ready, so a rolling update would continue.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

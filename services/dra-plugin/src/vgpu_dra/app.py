@@ -1,7 +1,5 @@
 """Assembles dra-plugin: its objects, its startup order, and the tasks that run until it exits."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

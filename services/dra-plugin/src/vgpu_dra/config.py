@@ -1,7 +1,5 @@
 """The options of dra-plugin, from the command line and the environment, checked once."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What /debug/claims and /debug/partitions show. Neither shows a nonce, the secret part of a grant."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from vgpu_dra.tree.ledger import Ledger

@@ -6,8 +6,6 @@ are not listed.
 Source: vgpu-manager, pkg/kubeletplugin/featuregates/featuregates.go; for the option's form k8s.io/component-base/featuregate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum

@@ -4,8 +4,6 @@ As long as one process has a listening socket open, the kernel queues its client
 process is replaced.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import threading

@@ -1,7 +1,5 @@
 """The operator's settings for this node, as immutable values."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import PurePath
 

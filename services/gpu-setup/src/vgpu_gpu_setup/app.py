@@ -1,7 +1,5 @@
 """The process gpu-setup: its options, the order in which it starts, and its poll."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

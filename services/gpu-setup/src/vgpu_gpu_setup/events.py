@@ -1,7 +1,5 @@
 """Receives NVML's events of all GPUs, and writes them to the file from which dra-plugin reads them."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from dataclasses import replace

@@ -7,8 +7,6 @@ A crash inside NVML's create call leaves an instance without the mark. It is our
 `is_creating`, because the placement was free when that entry was written.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """journal.json: what gpu-setup has changed, or is about to change, for which claim. It is valid until the next boot."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """gpu-setup's operations and its poll. They block, take one GPU's lock at a time, and finish by writing the status file."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """`python -m vgpu_gpu_setup.probe /readyz`: kubelet's probe, because gpu-setup has no port. It imports little."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Writes gpu-setup's status file."""
 
-from __future__ import annotations
-
 import math
 import threading
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The monitor process: polls the sources, derives the usage from them, and serves it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """The configuration of the monitor, from the command line and the environment."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

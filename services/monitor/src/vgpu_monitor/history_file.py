@@ -3,8 +3,6 @@
 The file is below /run, so a reboot starts a new history. The trend is not saved.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -4,8 +4,6 @@ docs/reference/metrics.md is generated from their help. Companion pods have no s
 at once, and the GPU's allocated amounts when the share is released.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from prometheus_client import CollectorRegistry

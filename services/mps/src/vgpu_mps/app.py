@@ -4,8 +4,6 @@ A control daemon and all its clients terminate with the container in which it wa
 else, and an update of device-plugin or dra-plugin does not touch it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

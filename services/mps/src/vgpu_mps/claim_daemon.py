@@ -4,8 +4,6 @@ Its pipe directory and shared memory are file systems of their own. Other tenant
 fill the node's /run, and an unmount discards whatever they left there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path, PurePosixPath

@@ -1,7 +1,5 @@
 """A control daemon as the MPS pod runs it: with few privileges, and so that its clients' files cannot redirect it."""
 
-from __future__ import annotations
-
 from vgpu_mps import injection, privileges, shared_memory
 from vgpu_mps.control_daemon import ControlDaemon
 from vgpu_state.objects.sharing import DaemonPlan

@@ -7,8 +7,6 @@ any point, the next `ensure` or `end` knows what remains to be done.
 Clients can change the pipe directory. So a process counts as the daemon only if `DaemonProcesses` identifies it.
 """
 
-from __future__ import annotations
-
 import glob
 import os
 from collections.abc import Callable

@@ -5,8 +5,6 @@ UID. The server shares that directory with its clients, and runs with their UID.
 Source: libcuda and nvidia-cuda-mps-server of the drivers 535.261.03 and 550.163.01.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import struct

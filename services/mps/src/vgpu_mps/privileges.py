@@ -3,8 +3,6 @@
 Capabilities and Landlock domains belong to a thread and the programs that it starts, so the rest of this process keeps its own.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -4,8 +4,6 @@ It is a separate file system, because programs fill their /dev/shm, and the MPS 
 This module also makes the other mounts of the MPS pod.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Starts, restarts and stops the control daemons according to the plans of device-plugin and dra-plugin."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The nri-plugin process: constructs its parts, then starts them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

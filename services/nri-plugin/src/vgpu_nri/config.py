@@ -1,7 +1,5 @@
 """The configuration of nri-plugin, from the command line and the environment."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The values of this service: a container as the runtime describes it, and what dra-plugin wants to change in it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum
 

@@ -1,7 +1,5 @@
 """Decides what /readyz and /livez answer: whether there is a session with the runtime, and whether a restart may help."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Decides how long a call of the runtime may take, which claims and GPUs a container has, and the rejection messages. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

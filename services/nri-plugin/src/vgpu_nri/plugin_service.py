@@ -5,8 +5,6 @@ reply stops the container, so every fault here becomes an error reply, in time. 
 nor names a GPU is answered at once, without calling dra-plugin.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 A *hook* is a call of the runtime about one container. Env and grants are secret, and never appear here.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from dataclasses import asdict, dataclass, fields

@@ -1,7 +1,5 @@
 """How many registration calls registry holds, for how long, and how often it revalidates them."""
 
-from __future__ import annotations
-
 from vgpu_state.errors import VgpuError
 
 HOLD_S = 12.0  # the deadline of the library's client

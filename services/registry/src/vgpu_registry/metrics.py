@@ -1,7 +1,5 @@
 """The metrics of registry."""
 
-from __future__ import annotations
-
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
 
 # A registration should take 30 ms, and is held for at most 12 s.

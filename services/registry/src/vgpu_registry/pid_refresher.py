@@ -3,8 +3,6 @@
 A process registers when it first uses the GPU. This check finds the processes that were forked, or have exited, since then.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

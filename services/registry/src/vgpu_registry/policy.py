@@ -4,8 +4,6 @@ The kernel determines which container a caller is in, and the claims tree which 
 the request is never trusted: it only must not contradict these facts.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from dataclasses import dataclass, field, replace
 

@@ -3,8 +3,6 @@
 While dra-plugin is unavailable, the sockets that it has handed over stay in use.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Calls to dra-plugin, which is the only process that writes bindings and PID lists."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from vgpu_daemon.grpc.client import PeerSocket

@@ -6,8 +6,6 @@ on after an error, so it gets a rejection as a response.
 `policy` decides; `processes` and `batches` collect the facts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress

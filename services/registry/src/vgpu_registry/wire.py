@@ -1,7 +1,5 @@
 """Converts between gRPC messages and the values of this service. Every field that comes in is checked."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from vgpu_daemon.grpc import fields

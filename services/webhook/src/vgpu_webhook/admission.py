@@ -3,8 +3,6 @@
 Source: admission.k8s.io/v1
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Assembles the webhook: its cache of the cluster, its admission handlers, and its server."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """The metrics of the webhook."""
 
-from __future__ import annotations
-
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
 
 # A review should take a few milliseconds. The API server waits for up to 15 s.

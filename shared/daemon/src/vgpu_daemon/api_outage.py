@@ -1,7 +1,5 @@
 """Measures for how long a service has failed to reach the API server. No probe depends on it: a restart would not help."""
 
-from __future__ import annotations
-
 import time
 
 from prometheus_client import CollectorRegistry, Gauge

@@ -1,7 +1,5 @@
 """Retry delays and rate limits."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass

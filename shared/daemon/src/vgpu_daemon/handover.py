@@ -8,8 +8,6 @@ inode of the socket's file, with which the receiver can check that the file was 
 no name, and means that all current sockets have been sent.
 """
 
-from __future__ import annotations
-
 import socket
 from dataclasses import dataclass
 

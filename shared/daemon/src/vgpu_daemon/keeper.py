@@ -18,8 +18,6 @@ Under crun and AppArmor 4, the processes of a container may not send signals, no
 the signal's number to a pipe, and a thread of the service acts on it.
 """
 
-from __future__ import annotations
-
 import _thread
 import functools
 import gc

@@ -1,7 +1,5 @@
 """A lock that a process holds for its whole life, so that two instances never do the same job."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

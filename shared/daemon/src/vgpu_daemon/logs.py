@@ -7,8 +7,6 @@ path socket tenant peer_pid attempt duration_ms status reason error. Every line 
 line about one claim's life `claim_uid`. `tenant` is the pod, or the eager claim, on whose socket registry was called.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 import time

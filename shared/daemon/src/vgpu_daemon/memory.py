@@ -1,7 +1,5 @@
 """Keeps the memory and the garbage collections of a long-running process small."""
 
-from __future__ import annotations
-
 import ctypes
 import gc
 

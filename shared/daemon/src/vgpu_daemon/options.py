@@ -1,7 +1,5 @@
 """The command-line options of all services, with their defaults. Each is also an environment variable VGPU_<NAME>."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The service connects to a socket of dra-plugin, and sends nothing. dra-plugin se
 in which the containers receive SIGTERM does not matter, and a service does not wait for a dra-plugin that is absent or hangs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Waiting for an event or for a time, whichever comes first, and deadlines that the called code can see."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator

@@ -6,8 +6,6 @@ opened by.
 Source: nvidia-container-toolkit, pkg/nvcdi.
 """
 
-from __future__ import annotations
-
 import glob
 import os
 import platform

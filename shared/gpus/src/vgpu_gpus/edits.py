@@ -3,8 +3,6 @@
 Other modules write the spec files. Source: CDI specification, containerEdits.
 """
 
-from __future__ import annotations
-
 import json
 import platform
 import re

@@ -4,8 +4,6 @@ NVML sessions stay open for XIDs, which can still prevent a suspension. A fault 
 so dra-plugin queries a claim's idle GPUs before it prepares the claim.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
 

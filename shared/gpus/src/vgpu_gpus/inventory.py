@@ -1,7 +1,5 @@
 """The GPUs of this node, as values. A GPU is identified by its UUID: its index and its minor may change at every boot."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 

@@ -4,8 +4,6 @@ Talos with workload isolation, LXC, kind and k3d run a whole node in a nested PI
 not the machine's. If the driver reports the machine's PIDs there, no process is ever counted against its share.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Decides which of our services publishes each GPU of this node, from two options that both services read. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum

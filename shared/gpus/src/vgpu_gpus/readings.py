@@ -1,7 +1,5 @@
 """The result of one poll of the GPUs (the inventory and each GPU's state), and the events between polls. Values only."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum

@@ -3,8 +3,6 @@
 Source of the scores: go-gpuallocator, gpuallocator/besteffort_policy.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import combinations

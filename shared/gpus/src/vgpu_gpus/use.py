@@ -1,7 +1,5 @@
 """What a GPU and the processes on it use at one moment. Values only."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ The sets leave out an XID whose remedy depends on more than its number. These ar
 virtual GPU), 159, and those that NVIDIA lists as unused or without an action.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 

@@ -4,8 +4,6 @@ Source: NVIDIA device plugin, internal/rm/health.go, for the variables, their gr
 there `enable` has no effect once everything is disabled, and a fixed list takes the place of the catalogue.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from enum import Enum

@@ -3,8 +3,6 @@
 Source: resource.k8s.io/v1, ResourceClaim.status.allocation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from decimal import Decimal

@@ -5,8 +5,6 @@ The exception is dynamic MIG, where it is charged the smallest adequate profile.
 A deferred claim, such as that of a pod with a scheduling gate, is charged nothing until it is allocated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Protocol

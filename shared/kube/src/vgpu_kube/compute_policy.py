@@ -1,7 +1,5 @@
 """The annotations of a claim that define how the compute limits of its shares are applied: fixed, balance or none."""
 
-from __future__ import annotations
-
 from vgpu_kube.documents import JsonObject
 from vgpu_state import driver, ids
 from vgpu_state.claims import ComputePolicy

@@ -6,8 +6,6 @@ that driver, so it is no error here: `explain_nvidia_configs` reports what it ca
 Source: dra-driver-nvidia-gpu api/nvidia.com/resource/v1beta1; precedence: vgpu-manager pkg/kubeletplugin/device_state.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

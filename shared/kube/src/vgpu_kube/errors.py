@@ -1,7 +1,5 @@
 """Why a request to the API server failed: one class for each reaction that a caller can have."""
 
-from __future__ import annotations
-
 from vgpu_state.errors import VgpuError
 
 

@@ -3,8 +3,6 @@
 An extension is a claim for one share, which dra-plugin adds to a running container. See docs/dev/extensions.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Final

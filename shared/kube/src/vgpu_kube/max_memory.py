@@ -1,7 +1,5 @@
 """The maximum of a share: the GPU memory up to which its container may borrow what no share has reserved."""
 
-from __future__ import annotations
-
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.quantity import parse_quantity, round_up_to_mib
 from vgpu_state import driver

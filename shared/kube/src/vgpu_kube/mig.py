@@ -1,7 +1,5 @@
 """Derives a MIG device's part of its GPU from its name and attributes in a ResourceSlice. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import lru_cache

@@ -4,8 +4,6 @@ Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#protobuf-en
 pkg/runtime/generated.proto.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from vgpu_state.varint import decode_varint, encode_varint

@@ -1,7 +1,5 @@
 """Parses and formats Kubernetes quantities, such as "8Gi", "50" and "1500m". Source: apimachinery, resource.Quantity."""
 
-from __future__ import annotations
-
 import math
 import re
 from decimal import ROUND_CEILING, Decimal

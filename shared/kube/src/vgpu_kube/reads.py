@@ -1,7 +1,5 @@
 """Gets one object from the API server for a Prepare. The type of an error shows whether a retry by kubelet may succeed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -5,8 +5,6 @@ A CUDA context alone takes some 300 to 500 MiB of a large GPU, and less of a sma
 Source: Project-HAMi/HAMi issue 1370, where a program needs a limit of 346 MiB to start.
 """
 
-from __future__ import annotations
-
 from decimal import Decimal
 
 from vgpu_kube.quantity import shown_bytes

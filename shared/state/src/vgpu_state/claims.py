@@ -1,7 +1,5 @@
 """The record of a claim on this node, as values: its prepared devices, its partitions, and the containers that hold them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import ClassVar

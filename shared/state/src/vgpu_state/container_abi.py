@@ -3,8 +3,6 @@
 The built-in library needs no variables. Source for the external one: vgpu-manager, library/src/loader.c and pkg/util/consts.go.
 """
 
-from __future__ import annotations
-
 import posixpath
 from dataclasses import dataclass
 from enum import IntEnum, StrEnum

@@ -1,7 +1,5 @@
 """The name of this DRA driver, and the names of its device attributes, DeviceClasses, labels and taints."""
 
-from __future__ import annotations
-
 from typing import Final
 
 NAME: Final = "manager.nvidia.com"

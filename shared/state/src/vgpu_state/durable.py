@@ -4,8 +4,6 @@ An interrupted write leaves a file whose name begins with `.new-` (in the CDI di
 and the next start removes it.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

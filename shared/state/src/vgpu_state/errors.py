@@ -4,8 +4,6 @@
 container or field, what is allowed, and what to do.
 """
 
-from __future__ import annotations
-
 FULL_ERRNOS = ("ENOSPC", "EDQUOT")
 
 

@@ -4,8 +4,6 @@ The form is VGPU_GRANT_<key>=<claim uid>/<request>/<nonce>. The key is a hash th
 container have different names. The nonce is a random secret that is made at Prepare.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass

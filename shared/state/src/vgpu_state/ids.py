@@ -4,8 +4,6 @@ Paths and CDI names are built from identifiers only. So each `parse_*` accepts o
 of limited length.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NewType
 

@@ -5,8 +5,6 @@ processes open, the *host view* those that the runtime needs as mount sources. d
 same directory.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import PurePosixPath

@@ -6,8 +6,6 @@ container with a share may have.
 Source: proc(5), mountinfo.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

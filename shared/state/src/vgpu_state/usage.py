@@ -3,8 +3,6 @@
 None stands for an unknown value, such as the usage of a GPU whose driver does not respond.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass

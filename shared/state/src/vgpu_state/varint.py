@@ -1,7 +1,5 @@
 """Protobuf's variable-length integers, for the messages that are read and written without a protobuf library."""
 
-from __future__ import annotations
-
 _MAX_BYTES = 10
 
 

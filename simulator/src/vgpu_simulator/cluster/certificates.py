@@ -3,8 +3,6 @@
 Runs openssl. The caller gives the alternative names.
 """
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The cgroup in which the kubelet of one test cluster keeps its pods: its path in every hierarchy, and its removal."""
 
-from __future__ import annotations
-
 import os
 import signal
 from contextlib import suppress

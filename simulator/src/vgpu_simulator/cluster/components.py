@@ -3,8 +3,6 @@
 Pure: makes text from paths. Knows Kubernetes' flags; `config` has the content of the files that the flags name.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

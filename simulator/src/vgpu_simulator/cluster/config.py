@@ -3,8 +3,6 @@
 Pure: makes text from paths. `components` has the command lines.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Mapping

@@ -7,8 +7,6 @@ Then it ends everything in its network and in the cluster's cgroup, and then its
 Argument: JSON {"commands": [[argv]...], "relays": [[file descriptor of a listening socket, port inside]...], "cgroup": name}.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

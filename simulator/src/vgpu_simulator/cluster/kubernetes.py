@@ -6,8 +6,6 @@ and listens only within its own namespaces (`namespace`), so several clusters ca
 server through `api`, any other client on this host uses `admin_kubeconfig`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager

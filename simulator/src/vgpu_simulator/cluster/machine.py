@@ -4,8 +4,6 @@ The cluster's control plane runs on the first one (`kubernetes`). Further ones j
 connects it to that of the first.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterable
 from pathlib import Path

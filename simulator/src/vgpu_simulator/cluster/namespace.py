@@ -5,8 +5,6 @@ interfaces and ports of its own, which are gone when the last process in the nam
 through a listening socket that the holder process relays.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """One component of a test cluster as a process: starts it, waits until it is healthy, ends it."""
 
-from __future__ import annotations
-
 import os
 import signal
 import ssl

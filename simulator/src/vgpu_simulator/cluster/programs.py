@@ -1,7 +1,5 @@
 """Finds the programs of a real cluster: the Kubernetes releases, etcd and CNI plugins that `make cluster` built."""
 
-from __future__ import annotations
-
 import os
 import re
 from dataclasses import dataclass

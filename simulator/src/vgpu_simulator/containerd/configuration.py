@@ -3,8 +3,6 @@
 Pure text. Knows the tables that each version reads, and what a test machine needs.
 """
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import dataclass
 from pathlib import Path

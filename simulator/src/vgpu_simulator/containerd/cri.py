@@ -4,8 +4,6 @@ Takes and returns the plain values of `pods`; `cri_config` makes the messages. A
 grpclib's GRPCError.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -4,8 +4,6 @@ Writes the files that kubelet makes for each container, nothing else. Knows kube
 mounts of /etc/hosts and of the termination log, resources of a BestEffort pod, the cgroup of the pod.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Everything it has (state, sockets, CDI folder, logs) lies in one folder, so seve
 host's. Knows no pods: `cri` makes them. All calls block until containerd is up, or gone.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import shutil

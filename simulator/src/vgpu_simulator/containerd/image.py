@@ -4,8 +4,6 @@ Knows the layout of an image archive and what the root folder of a test containe
 and no image tool is needed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -5,8 +5,6 @@ of a containerd that has done this. Another containerd gets copies of its databa
 never changes those, and removes only the link when it deletes one.
 """
 
-from __future__ import annotations
-
 import fcntl
 import shutil
 import tempfile

@@ -3,8 +3,6 @@
 Knows no container runtime.
 """
 
-from __future__ import annotations
-
 import contextlib
 
 from vgpu_simulator.host import cgroup_trees

@@ -4,8 +4,6 @@ All state, sockets and logs are in one folder, so several runtimes can run besid
 All calls block.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

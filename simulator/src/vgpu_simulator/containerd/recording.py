@@ -3,8 +3,6 @@
 Owns the file format and reads single calls from it. `python -m vgpu_testkit.containerd.record` writes the files.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from enum import StrEnum

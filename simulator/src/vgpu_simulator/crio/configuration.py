@@ -1,7 +1,5 @@
 """The configuration files of a private CRI-O. Pure text."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vgpu_simulator.containerd import image

@@ -1,7 +1,5 @@
 """A private CRI-O for tests: finds the installed program, writes its configuration, and loads images into its store."""
 
-from __future__ import annotations
-
 import json
 import tarfile
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Cgroup v1 has one tree for each controller. Knows no pods.
 """
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

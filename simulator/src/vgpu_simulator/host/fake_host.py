@@ -3,8 +3,6 @@
 `FakeHost` shows processes that need not run. `HostFiles` is the part that also serves processes of this machine.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Installs the GPUs that the environment describes. docs/use/simulated-gpus.md lists the variables."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

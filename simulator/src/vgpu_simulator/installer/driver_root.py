@@ -1,7 +1,5 @@
 """Writes the simulated driver into a directory of its own, while services and containers may be using it."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The simulated GPUs of one node: the settings of components/simulated-gpus as the state of the mock NVML. Writes nothing."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 Source: kubelet pkg/kubelet/cm/dra/manager.go and claiminfo.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from vgpu_simulator.kubelet.values import Claim, Device, KubeletRefusal

@@ -4,8 +4,6 @@ Owns the order of calls. `rules` says what is acceptable, `wire` makes the calls
 only through the claims that it prepares and through `pod_resources`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Collection, Mapping

@@ -3,8 +3,6 @@
 Source: kubelet pkg/kubelet/cm/dra/plugin/dra_plugin_manager.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from enum import Enum

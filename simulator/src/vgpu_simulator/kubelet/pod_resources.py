@@ -7,8 +7,6 @@ Source: kubelet pkg/kubelet/apis/podresources/server_v1.go, cm/container_manager
 (GetContainerClaimInfos), apis/podresources/constants.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Mapping

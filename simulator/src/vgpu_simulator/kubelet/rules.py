@@ -4,8 +4,6 @@ Some rules are stricter than kubelet's code. The real kubelet accepts a relative
 without a pool and fails later. Here it is refused at once, so that the test that names the fault is the one that fails.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass

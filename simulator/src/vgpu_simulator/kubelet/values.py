@@ -4,8 +4,6 @@ Knows no sockets and no protobuf. The wordings follow kubelet's own (reference: 
 operation_generator.go), so that a test shows what an operator would find in kubelet's log.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

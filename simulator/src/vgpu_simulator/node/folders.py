@@ -3,8 +3,6 @@
 Owns the layout of that directory and the state file of the NVML mock. Knows nothing of the services that run on it.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

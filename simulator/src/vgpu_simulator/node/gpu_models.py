@@ -12,8 +12,6 @@ The files in `models` follow public recordings. A model is an object with these 
 A file holds a model, or a report that has one under the key `model`. The image vgpu-simulator has only the standard library.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import uuid

@@ -1,7 +1,5 @@
 """ResourceClaims as they are after scheduling, with their allocation, and the Pods that they are reserved for."""
 
-from __future__ import annotations
-
 import json
 import os
 import uuid

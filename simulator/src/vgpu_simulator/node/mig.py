@@ -6,8 +6,6 @@ A container may use a MIG device when it may open the capability nodes of its GP
 Source: NVIDIA driver, /proc/driver/nvidia/capabilities and /proc/driver/nvidia-caps/mig-minors.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat

@@ -1,7 +1,5 @@
 """Replaces the simulated nvidia-smi, which holds a copy of the node's state, while containers may be mounting it."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 from pathlib import Path

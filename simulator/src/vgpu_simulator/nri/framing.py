@@ -5,8 +5,6 @@ The tests compare the two. Knows bytes, but no socket and no NRI message. Does n
 Source: containerd/nri pkg/net/multiplex, containerd/ttrpc channel.go and request.proto.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass

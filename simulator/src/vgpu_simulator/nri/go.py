@@ -4,8 +4,6 @@ Does no I/O itself. `framing` has the layout of frames. Source: containerd/nri p
 channel.go, Go's bufio.Reader.
 """
 
-from __future__ import annotations
-
 from vgpu_simulator.nri import framing
 from vgpu_simulator.nri.framing import Frame
 

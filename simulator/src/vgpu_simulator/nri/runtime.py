@@ -5,8 +5,6 @@ answer that is an error stops a step; a plugin that is late or gone does not. So
 pkg/nri and internal/cri/nri.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

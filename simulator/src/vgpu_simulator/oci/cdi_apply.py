@@ -4,8 +4,6 @@ Knows the rules for a folder (names, conflicts, order of injection); `cdi_spec` 
 container-device-interface, pkg/cdi: cache.go, container-edits.go, which containerd calls when it makes a configuration.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ A configuration is the JSON object of config.json. Pure, except that it reads th
 runtime specification; containerd internal/cri/server (container_create_linux.go), pkg/oci.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 import stat

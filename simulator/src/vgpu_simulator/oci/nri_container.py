@@ -4,8 +4,6 @@ A request is a message that real containerd sent, with the values of this pod an
 definitions lack stay as containerd set them. Source: containerd/nri pkg/adaptation/result.go, pkg/runtime-tools.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any

@@ -3,8 +3,6 @@
 Knows neither NRI nor CRI. `processes` starts its processes, `proc` shows them to our services.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -3,8 +3,6 @@
 Source: containerd internal/cri/server/container_create.go and its Linux part, for the order of these steps.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

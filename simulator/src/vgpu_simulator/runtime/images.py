@@ -3,8 +3,6 @@
 Knows what a container's root folder holds. Adds the libraries that a dynamically linked program needs.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

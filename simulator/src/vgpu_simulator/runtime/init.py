@@ -9,8 +9,6 @@ fault (`error`), and the runtime answers with a line to let it go on. When the s
 Source: runc, libcontainer/rootfs_linux.go (order of steps, texts of errors).
 """
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

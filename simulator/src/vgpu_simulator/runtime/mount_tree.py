@@ -3,8 +3,6 @@
 The tree's path is short, so that the paths of sockets in it are valid.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path

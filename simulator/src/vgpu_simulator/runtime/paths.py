@@ -4,8 +4,6 @@ For machines that allow no user namespace. There nothing is read-only and nothin
 container is given, but not that it cannot change them.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -4,8 +4,6 @@ Shows only processes of containers. The cgroups have the shape of a hybrid host 
 found by looking at the machine's processes again and again; the kernel's own cgroups stay untouched, so this needs no privilege.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """The refusals of the stand-in runtime, with the gRPC codes and words that a CRI client gets from containerd."""
 
-from __future__ import annotations
-
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 

@@ -5,8 +5,6 @@ containerd refuses, with the same words. It has no networks, cgroup limits, hook
 without namespaces nothing is read-only.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

@@ -1,7 +1,5 @@
 """Small random clusters, most of them nearly full."""
 
-from __future__ import annotations
-
 from random import Random
 
 from vgpu_testkit.advice.model import OWN_NAMESPACE, POD_MILLICORES, Card, Model, Pod, Service, Share

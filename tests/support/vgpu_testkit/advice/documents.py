@@ -1,7 +1,5 @@
 """A `Model` as the API server and the monitors show it. The slices are dra-plugin's, and the webhook converts the pods."""
 
-from __future__ import annotations
-
 import json
 import time
 import zlib

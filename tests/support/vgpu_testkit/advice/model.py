@@ -4,8 +4,6 @@ Scheduling is arithmetic. Where Kubernetes has a choice, the model makes it at r
 the successor of a stopped one. tests/cluster/test_advice_replay.py compares that with Kubernetes.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import shlex

@@ -1,7 +1,5 @@
 """Runs `resize`, `attach` and `detach` in the test's process, as the owner of the pod on a `CrowdedGpu`."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

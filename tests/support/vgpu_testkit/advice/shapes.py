@@ -6,8 +6,6 @@ A new or larger share can take memory that is lent, and dra-plugin then stops it
 `Facts.protect_borrowers` puts an edit into words, and `resize` needs --force.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Runs `kubectl vgpu` against a `Model`, in the test's process, and returns what it prints."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

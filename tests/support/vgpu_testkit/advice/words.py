@@ -1,7 +1,5 @@
 """What a user does who follows advice that is in words. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Source: k8s.io/api resource/v1/generated.proto; kubernetes pkg/apis/resource/validation (validateDeviceStatus).
 """
 
-from __future__ import annotations
-
 import base64
 import copy
 import json

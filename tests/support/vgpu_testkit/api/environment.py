@@ -1,7 +1,5 @@
 """The environment variables and files by which dra-plugin, run outside a cluster, finds an API server."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

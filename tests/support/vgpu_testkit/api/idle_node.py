@@ -4,8 +4,6 @@ dra-plugin's control plane and background tasks run in this process with the shi
 server, kubelet's PodResources service and the monitor are simulated. The node's other containers have no API client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import uuid

@@ -3,8 +3,6 @@
 Source: apimachinery, pkg/util/validation/validation.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -5,8 +5,6 @@ Written from the API's documentation, without our own documents, because the tes
 Source: kubernetes pkg/apis/core/validation/events.go, pkg/apis/core/validation/validation.go (names), apimachinery api/errors.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from typing import Any

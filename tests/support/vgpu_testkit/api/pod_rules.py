@@ -3,8 +3,6 @@
 Source: kubernetes pkg/apis/core/validation/validation.go: validatePodResourceClaims, validateResourceClaimNames.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable, Iterator
 from typing import Any

@@ -3,8 +3,6 @@
 Source: apimachinery, pkg/labels/selector.go; kubernetes.io, "Field Selectors", for the fields that each resource supports.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -4,8 +4,6 @@
 runs and the watches' time limits, and also the objects of `nodes` and `objects`. It has no authentication.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import json

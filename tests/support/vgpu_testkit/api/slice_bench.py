@@ -1,7 +1,5 @@
 """Runs the loop that publishes ResourceSlices against an API server over HTTP, and changes the node meanwhile."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncIterator, Sequence

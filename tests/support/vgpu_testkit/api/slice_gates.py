@@ -5,8 +5,6 @@ A field that the stored object already has is kept, whatever the gates.
 Source: kubernetes pkg/registry/resource/resourceslice/strategy.go, dropDisabledFields.
 """
 
-from __future__ import annotations
-
 import copy
 from dataclasses import dataclass
 from typing import Any

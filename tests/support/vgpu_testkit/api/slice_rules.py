@@ -6,8 +6,6 @@ Source: kubernetes pkg/apis/resource/validation/validation.go, pkg/apis/resource
 k8s.io/dynamic-resource-allocation structured/internal/stable/pools_stable.go.
 """
 
-from __future__ import annotations
-
 import copy
 import re
 import time

@@ -6,8 +6,6 @@ only the standard library.
 Source: k8s.io/apiserver, pkg/registry/generic/registry/store.go and pkg/storage/cacher.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import random

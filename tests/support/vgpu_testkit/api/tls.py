@@ -1,7 +1,5 @@
 """Certificates of the kinds that real clusters have, and a TLS server on loopback whose certificate a test can replace."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

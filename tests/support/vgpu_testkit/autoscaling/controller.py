@@ -1,7 +1,5 @@
 """components/autoscaling on a test cluster, with the controller as a process that has its account's token and a pod."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The real Karpenter with its KWOK provider, which creates Node objects and calls no cloud."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

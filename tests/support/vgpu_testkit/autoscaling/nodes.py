@@ -1,7 +1,5 @@
 """Plays the nodes whose Node objects an autoscaler's KWOK provider creates, and runs that autoscaler."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

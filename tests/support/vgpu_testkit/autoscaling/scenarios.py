@@ -1,7 +1,5 @@
 """Runs scenarios side by side under one Karpenter, because they mostly wait. Each has its own namespace and NodePools."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """Volumes and rules between pods that restrict a pod's zone, as the API server stores them."""
 
-from __future__ import annotations
-
 from vgpu_kube.scheduling.nodes import REQUIRED
 from vgpu_simulator.cluster.api import Object
 from vgpu_testkit.autoscaling.world import ZONE

@@ -1,7 +1,5 @@
 """The pods of the autoscaling tests, in a namespace of their own."""
 
-from __future__ import annotations
-
 from vgpu_simulator.cluster.api import Object
 from vgpu_testkit.cluster.packing import TIMEOUT_S, Site
 from vgpu_testkit.cluster.retries import create_retrying

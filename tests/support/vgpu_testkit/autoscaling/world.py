@@ -1,7 +1,5 @@
 """A cluster in memory for the planner of placeholders, with a clock that the test moves."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """Runs ordinary workloads through a rollout, a preemption and a drain, and records what their owner can observe."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

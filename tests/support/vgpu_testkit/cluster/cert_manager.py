@@ -1,7 +1,5 @@
 """A fake of cert-manager's controller for self-signed Issuers, after its documentation of Certificates and of that issuer."""
 
-from __future__ import annotations
-
 import base64
 from contextlib import AbstractContextManager
 from datetime import UTC, datetime, timedelta

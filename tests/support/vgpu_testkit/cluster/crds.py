@@ -1,7 +1,5 @@
 """Custom resources of operators that the test cluster does not run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

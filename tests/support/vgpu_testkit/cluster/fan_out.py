@@ -1,7 +1,5 @@
 """Runs a Job whose pods all want to start at once, on Node objects without a kubelet. It finishes the pods as kubelet would."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The product with gpu-setup and MPS, on a node of eight A100 with 40 GB. GPUs 4 to 7 are in MIG mode, without instances."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The KubeRay operator on a test cluster, installed from the manifests of its Go module, and a stand-in for Ray's images."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Kueue on a test cluster, installed from the manifests of its Go module, and what it reports about workloads."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

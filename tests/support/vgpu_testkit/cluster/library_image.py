@@ -1,7 +1,5 @@
 """An image with the name and the layout of upstream's, for tests of `librarySet.image` and of releases that default to it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vgpu_simulator.cluster.machine import Machine

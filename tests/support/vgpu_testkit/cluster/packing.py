@@ -1,7 +1,5 @@
 """A namespace and Node objects without a kubelet, for tests of where the real scheduler puts GPU pods."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import uuid

@@ -1,7 +1,5 @@
 """Pods for tests on a real cluster: each has one container of the base image, which runs a shell script to its end."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Random scheduling queues on Node objects without a kubelet, and what the real scheduler makes of them."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from contextlib import closing

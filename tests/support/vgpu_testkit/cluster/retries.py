@@ -1,7 +1,5 @@
 """Creates objects as a controller does: it retries after the transient errors of ResourceQuotas."""
 
-from __future__ import annotations
-
 import re
 
 from vgpu_simulator.cluster.api import Api, ApiError, Object

@@ -3,8 +3,6 @@
 It is an HTTPS server on the loopback address of the cluster's network namespace, and this file is its program.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import ssl

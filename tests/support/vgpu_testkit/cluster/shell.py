@@ -1,7 +1,5 @@
 """Runs the manual's commands in a real shell, which continues after a failure as a reader's does."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

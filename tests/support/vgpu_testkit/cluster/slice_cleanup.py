@@ -1,7 +1,5 @@
 """Protects ResourceSlices that a test writes for the real node from kubelet's cleanup."""
 
-from __future__ import annotations
-
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.services import SLICES

@@ -1,7 +1,5 @@
 """Clients of a test cluster with other permissions than the administrator's."""
 
-from __future__ import annotations
-
 from urllib.parse import urlsplit
 
 from vgpu_simulator.cluster.api import Api, ApiError, Object

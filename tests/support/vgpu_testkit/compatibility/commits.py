@@ -1,7 +1,5 @@
 """Unpacks earlier commits of this repository."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Runs scenarios against the dra-plugin of a commit, and saves what it stored as tests/compatibility/stored/COMMIT.yaml."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import tempfile

@@ -4,8 +4,6 @@ Building its images would take minutes. Instead, its source is mounted into toda
 Its installer takes the enforcement library from upstream's image, which `cluster.library_image` gives to a node.
 """
 
-from __future__ import annotations
-
 import compileall
 import json
 import shutil

@@ -1,7 +1,5 @@
 """The workloads whose stored state is in tests/compatibility/stored. Each runs against the dra-plugin of a commit."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """A node's stored files as one YAML document. Unlike a directory in git, it keeps modes, sockets and empty directories."""
 
-from __future__ import annotations
-
 import os
 import stat
 import zlib

@@ -1,7 +1,5 @@
 """A hostile pod with a share, and a neighbour that starts containers beside it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager

@@ -4,8 +4,6 @@ Needs root and `make containerd`. Writes one file for each scenario of `nri.scen
 reads them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os

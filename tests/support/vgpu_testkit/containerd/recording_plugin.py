@@ -3,8 +3,6 @@
 Knows the order of the first calls. Its owner chooses each answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

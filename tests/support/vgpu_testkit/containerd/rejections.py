@@ -3,8 +3,6 @@
 Knows the node only through `vgpu_node`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from grpclib.const import Status

@@ -4,8 +4,6 @@ Owns the steps that every such test takes. All tests of a module share the servi
 test and removes what the test left.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

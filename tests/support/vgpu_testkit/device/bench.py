@@ -1,7 +1,5 @@
 """A node with one device-plugin process, on which a test starts a stand-in for kubelet's device manager."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A node with the driver's programs for CUDA's Multi-Process Service, and CUDA programs that use it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -3,8 +3,6 @@
 A module that imports them provides the fixture `pod`, a started `MpsPod`.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

@@ -3,8 +3,6 @@
 Everything runs in mount, PID and network namespaces of its own, with a private /dev: libcuda creates device nodes if it may.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

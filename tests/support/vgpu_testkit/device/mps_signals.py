@@ -3,8 +3,6 @@
 No signal is sent. All processes end with the namespace.
 """
 
-from __future__ import annotations
-
 import fcntl
 import itertools
 import json

@@ -1,7 +1,5 @@
 """A claim prepared with NRI (lazy) or without it (eager), and containers that have its devices, as values of dra-plugin."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from vgpu_dra.partitions.policy import share_edits

@@ -1,7 +1,5 @@
 """A `DraBench` whose driver limits GPU memory through the cgroup controller dmem."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

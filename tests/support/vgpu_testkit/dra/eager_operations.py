@@ -3,8 +3,6 @@
 `operations` has those on lazy claims.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

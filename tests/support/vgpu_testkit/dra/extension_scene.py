@@ -1,7 +1,5 @@
 """A running container on a real claims/ tree, for tests that extend its share."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable

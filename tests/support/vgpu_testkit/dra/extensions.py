@@ -1,7 +1,5 @@
 """Claims that resize a container or attach a GPU to it, for `DraBench` and `VgpuNode`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 

@@ -4,8 +4,6 @@ The scheduler is the model of `vgpu_kube.scheduling`. Its view of the slices lag
 stores an allocation up to `BINDING_S` later. Like the real one, it counts its own pending allocations.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import dataclass, replace

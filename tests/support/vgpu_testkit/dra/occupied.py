@@ -1,7 +1,5 @@
 """A node with a free claim, and claims whose container runs, was stopped, or died unseen, for tests of rejections."""
 
-from __future__ import annotations
-
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu, kubelet_claim
 from vgpu_testkit.dra.calls import STOPPED
 

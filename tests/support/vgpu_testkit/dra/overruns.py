@@ -1,7 +1,5 @@
 """The overrun check on a real claims/ tree, with tenants whose GPU memory the test sets. A stop is recorded, never sent."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import uuid

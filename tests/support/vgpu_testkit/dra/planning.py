@@ -1,7 +1,5 @@
 """Makes Prepare's decision for the example claim, without any files."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from vgpu_dra.claims.policy.prepare import NodeSnapshot, plan_prepare

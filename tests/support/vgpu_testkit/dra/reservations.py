@@ -1,7 +1,5 @@
 """What the simulated API server shows of a node's reservations."""
 
-from __future__ import annotations
-
 from vgpu_testkit.api.server import ApiServer
 
 TAINT = "manager.nvidia.com/still-in-use"

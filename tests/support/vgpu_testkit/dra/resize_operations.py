@@ -1,7 +1,5 @@
 """Resize, attach and detach as operations for the crash and disk fault tests, with the limits that must hold throughout."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import ClassVar

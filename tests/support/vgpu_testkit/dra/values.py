@@ -1,7 +1,5 @@
 """The example claim of examples/ and the node it is prepared on, as values: two requests on two GPUs of eight."""
 
-from __future__ import annotations
-
 from dataclasses import fields, replace
 from pathlib import PurePosixPath
 

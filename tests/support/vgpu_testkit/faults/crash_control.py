@@ -1,7 +1,5 @@
 """Ends a process before its k-th file-system call, or makes that call fail. crash_point.c does so in the process."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import struct

@@ -1,7 +1,5 @@
 """What a hostile client may send on registry's socket to use up its memory and its time. Each flood begins a connection."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from hpack import Encoder

@@ -1,7 +1,5 @@
 """An HTTP/2 server that reads and writes single frames, so that it can do what no correct server does. Source: RFC 9113."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A container's limits and gates as its processes see them. Decoded without our code; source: vgpu_config.h."""
 
-from __future__ import annotations
-
 import mmap
 import struct
 from collections.abc import Mapping

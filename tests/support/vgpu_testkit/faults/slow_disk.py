@@ -1,7 +1,5 @@
 """A disk on which each change takes time on the virtual clock, for the worker threads of the test's own process."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

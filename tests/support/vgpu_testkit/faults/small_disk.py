@@ -1,7 +1,5 @@
 """A small tmpfs that a test can fill. Needs root."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

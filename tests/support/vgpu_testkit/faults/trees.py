@@ -1,7 +1,5 @@
 """The content of folders as values: compares two runs of one operation, and detects half-written files."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

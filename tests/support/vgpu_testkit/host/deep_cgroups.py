@@ -1,7 +1,5 @@
 """Cgroups nested so deep below a container's own cgroup that no path can name them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

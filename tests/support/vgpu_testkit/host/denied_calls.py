@@ -6,8 +6,6 @@ docker   No namespace can be created or joined, as under Docker's default seccom
 ubuntu   A user namespace can be created, but has no capability to mount, as on Ubuntu since 24.04.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

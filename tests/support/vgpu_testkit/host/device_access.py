@@ -1,7 +1,5 @@
 """Finds out what the device cgroup of a container allows, on a machine without a GPU driver."""
 
-from __future__ import annotations
-
 from vgpu_simulator.containerd.cri import Cri
 
 ALLOWED = "No such device or address"  # ENXIO: the kernel got as far as looking for the driver

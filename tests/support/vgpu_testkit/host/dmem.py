@@ -6,8 +6,6 @@ A plain file accepts every write, and its last line for a region counts. That is
 Source: Linux, kernel/cgroup/dmem.c and mm/page_counter.c; for subtree_control, kernel/cgroup/cgroup.c.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

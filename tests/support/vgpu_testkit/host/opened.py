@@ -1,7 +1,5 @@
 """Detects with inotify whether any process opens a file, even if it closes the file at once."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 from collections.abc import Callable, Iterator

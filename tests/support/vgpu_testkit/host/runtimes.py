@@ -1,7 +1,5 @@
 """What container runtimes and SELinux show in /proc, for a folder that stands in for it."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterator

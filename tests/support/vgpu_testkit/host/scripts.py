@@ -1,7 +1,5 @@
 """Executable Python scripts that start wherever the interpreter is installed."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 

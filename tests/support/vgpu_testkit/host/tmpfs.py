@@ -1,7 +1,5 @@
 """A tmpfs for a test's containerd, which syncs its file system for every container. On a shared disk that stalls all workers."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -6,8 +6,6 @@ page is asked for. With "busy", so many requests are rejected first. An answer w
 compressed, whatever it is. "unwatchable" has the resources that the user may list but not watch.
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

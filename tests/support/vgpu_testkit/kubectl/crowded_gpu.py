@@ -1,7 +1,5 @@
 """An API server whose admission and scheduler limit the notebook's extensions. The budget's messages are the webhook's own."""
 
-from __future__ import annotations
-
 import json
 
 from vgpu_kube.budgets import Amount, GpuBudget

@@ -1,7 +1,5 @@
 """Documents as the API server shows them to `kubectl vgpu`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Extension claims, companion pods and the hotplug device, as the API server shows them."""
 
-from __future__ import annotations
-
 from vgpu_testkit.kubectl.documents import NOTEBOOK_UID, Object, claim, waiting_claim
 
 TARGET_UID = NOTEBOOK_UID

@@ -1,7 +1,5 @@
 """Runs a read-only command within the test process, against the documents of a `Terminal`. No kubectl is started."""
 
-from __future__ import annotations
-
 import json
 from argparse import Namespace
 from collections.abc import Callable, Iterator

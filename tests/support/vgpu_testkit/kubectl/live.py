@@ -1,7 +1,5 @@
 """Polls `kubectl vgpu` on a real cluster. `doctor` and `why` can run within the test process."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A mixed cluster as an administrator sees it: the pool `node-a`, and `node-b` with NVIDIA's device plugin."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A healthy mixed cluster for `doctor`, and the objects of other software that both it and the chart's preflight read."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import yaml

@@ -3,8 +3,6 @@
 The API server's document is in `documents.json` beside the program. `api_server` says what it can have.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import stat

@@ -1,7 +1,5 @@
 """Seeded random nodes, claims and pods, for comparing `why` with the scheduler."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

@@ -3,8 +3,6 @@
 There is no scheduler or kubelet: a test plays their part in `on_create`. tests/cluster/test_resize.py has the real ones.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import traceback

@@ -1,7 +1,5 @@
 """Nodes, pods and claims for tests of `why`. The ResourceSlices come from dra-plugin's own code."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The namespace `default` as the role `view` shows it, with workloads that use the short form. For tests of `why`."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

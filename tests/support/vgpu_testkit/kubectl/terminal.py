@@ -1,7 +1,5 @@
 """A terminal in which a user types `kubectl vgpu`, with a small cluster behind it whose documents a test can change."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A DRA plugin on real unix sockets. It answers correctly, except where a test chooses another answer."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path

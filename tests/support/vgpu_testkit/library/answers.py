@@ -1,7 +1,5 @@
 """A server on a container's registration socket that sends given bytes, and the frames of which registry's answers consist."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ The library reads no environment variable, so each process gets a mount namespac
 else in that root links to this machine's files. Processes share the machine's PID namespace.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import platform

@@ -1,7 +1,5 @@
 """The limits file of a test's container."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

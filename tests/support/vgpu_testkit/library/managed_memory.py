@@ -1,7 +1,5 @@
 """Stands in for a process with managed memory, in a container that runs no CUDA program."""
 
-from __future__ import annotations
-
 import fcntl
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Code for the programs that test the compute limit: C that lists their calls of the driver, and their Python helpers."""
 
-from __future__ import annotations
-
 OBSERVER = """
 #include <string.h>
 char calls[1 << 20], *end = calls;

@@ -1,7 +1,5 @@
 """Builds and runs C programs for this machine, or with the real glibc 2.17 that `make test-library-platforms` fetches."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import subprocess

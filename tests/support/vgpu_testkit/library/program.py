@@ -1,7 +1,5 @@
 """The process behind `container.Program`. It reads Python code as lines of JSON, and prints each value as a line of JSON."""
 
-from __future__ import annotations
-
 import ast
 import json
 import sys

@@ -1,7 +1,5 @@
 """The values of `model`: the containers of a case, the partitions that they hold, and the valid rejections."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

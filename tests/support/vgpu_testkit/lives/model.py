@@ -3,8 +3,6 @@
 Says of each operation whether it must succeed, and otherwise which rejections are valid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 

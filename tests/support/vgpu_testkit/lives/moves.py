@@ -1,7 +1,5 @@
 """The kinds of steps that can come next on the node of a case, and the containers that each kind can be done to."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 

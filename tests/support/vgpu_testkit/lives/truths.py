@@ -1,7 +1,5 @@
 """What must hold on a node at any moment: the disk matches the model, and each container has limits of its own."""
 
-from __future__ import annotations
-
 from vgpu_state.claims import Binding, HolderState
 from vgpu_state.files import vgpu_config
 from vgpu_state.ids import PartitionName

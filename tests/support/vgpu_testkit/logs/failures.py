@@ -1,7 +1,5 @@
 """Recognizes tracebacks and failed admission reviews in the lines of a log. Knows nothing of files or of pytest."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

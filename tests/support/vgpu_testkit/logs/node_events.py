@@ -1,7 +1,5 @@
 """A recorder that keeps the node's Events instead of sending them."""
 
-from __future__ import annotations
-
 from vgpu_dra.events.documents import Reason, Severity
 from vgpu_dra.events.recorder import NoRecorder
 

@@ -3,8 +3,6 @@
 `@pytest.mark.expects_traceback("text", ...)` allows the failures that contain one of the texts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from contextlib import ExitStack
 

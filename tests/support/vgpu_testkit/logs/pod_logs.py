@@ -3,8 +3,6 @@
 Every pod is followed, so no list of our pods, namespaces or release names can become outdated.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import selectors

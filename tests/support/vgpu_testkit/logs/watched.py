@@ -3,8 +3,6 @@
 Each log stays open, so it can be read after its directory is removed. Each byte is read once.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The mutants of a module: its source with one small fault in one function. Pure."""
 
-from __future__ import annotations
-
 import ast
 import copy
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ The tests are collected once. Each mutant runs in a forked process, in which its
 tests that call this function. No file changes. Calls in other processes are not seen, so select unit tests.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import multiprocessing

@@ -1,7 +1,5 @@
 """What the CDI directory gives to the containers of each claim, whichever specs have its devices."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Three example claims and the limits of each of their containers: one request, requests on two GPUs, two requests on one GPU."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

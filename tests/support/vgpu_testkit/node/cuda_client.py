@@ -4,8 +4,6 @@ It runs the Python code in its argument with the names below, and prints the val
 runtime, it finds functions with cuGetProcAddress_v2. Sizes are in MiB. Source of the layouts: cuda.h.
 """
 
-from __future__ import annotations
-
 import ast
 import ctypes
 import json

@@ -1,7 +1,5 @@
 """Runs a few lines of Python as a CUDA process of a simulated node. `cuda_client` defines the names that they can use."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 It is the stand-in for vgpu-manager's library and device-client that 0.10.0's simulator had, built from Git history into a cache.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The tests' external library with faults that a check must find. Its source names them in calls of `has_defect`."""
 
-from __future__ import annotations
-
 from vgpu_testkit.node import external_library
 
 # What the self-test can see of vgpu-manager's library at commit 3d7f66d. Source: its library/src/cuda_hook.c.

@@ -1,7 +1,5 @@
 """Runs `vgpu-demo --hardware` as a user does, over the mock driver."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

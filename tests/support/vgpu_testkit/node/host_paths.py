@@ -4,8 +4,6 @@ Programs with fixed paths then work with the fake node: manifests, docker-compos
 processes in a mount namespace of their own, because the machine's directories are covered. The mounts last as long as it.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from dataclasses import replace

@@ -3,8 +3,6 @@
 The library reads fixed paths. libmapped_paths.so redirects them to a tree of links, as for a container without namespaces.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path, PurePosixPath
 

@@ -1,7 +1,5 @@
 """The simulated driver's MIG instances and time slices, as a test or an administrator sees and changes them."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

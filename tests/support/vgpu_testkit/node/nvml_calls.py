@@ -1,7 +1,5 @@
 """Counts the NVML calls of a process. See native/nvml/calls.h."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 

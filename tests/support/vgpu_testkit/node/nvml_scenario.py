@@ -4,8 +4,6 @@ A scenario is Python text that gets `n` (pynvml with the node's library), `tell(
 for the test's word to go on, and `code(function, *arguments)` for the error code of a call.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

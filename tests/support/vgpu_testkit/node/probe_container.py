@@ -1,7 +1,5 @@
 """Runs the self-test's probe on a simulated node, as a container with a share of 2 GiB would."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

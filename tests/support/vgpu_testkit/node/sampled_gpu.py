@@ -1,7 +1,5 @@
 """Reads the mock NVML's samples in virtual time, so that a day takes a moment and each run has the same draws."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -4,8 +4,6 @@ Sources: the user guides of DGX-1, DGX-2 and HGX H100, and `nvidia-smi topo -m` 
 GPUs, no link leads from one GPU to another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from itertools import combinations

@@ -1,7 +1,5 @@
 """The ways in which a node can assign partitions (with or without NRI, in client or cgroup mode), and how to configure each."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from vgpu_simulator.containerd.process import RuntimeProcess

@@ -1,7 +1,5 @@
 """nri-plugin run within the event loop of a test, and a reader of its debug pages."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -3,8 +3,6 @@
 Calls only when a test tells it to, so that a test controls everything that dra-plugin does in between.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from pathlib import Path

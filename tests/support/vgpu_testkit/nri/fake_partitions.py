@@ -1,7 +1,5 @@
 """A stand-in for dra-plugin's Partitions service in tests of nri-plugin: counts calls, gives a fixed answer, fails on demand."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """NRI messages about example containers, in the form in which containerd sends them."""
 
-from __future__ import annotations
-
 from vgpu_proto import nri
 
 CLAIM = "3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10"

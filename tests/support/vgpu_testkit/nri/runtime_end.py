@@ -3,8 +3,6 @@
 It cuts messages as Go does: one above 4096 bytes becomes a frame of 4096 bytes and another with the rest.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager

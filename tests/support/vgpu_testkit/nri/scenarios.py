@@ -4,8 +4,6 @@ Owns what is created and how the plugin answers. `containerd.record` stores the 
 again and compares. All names are fixed, so two recordings differ only in ids, pids and times.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """A graphics process on a simulated GPU, such as a desktop's compositor. Its memory is unavailable to CUDA everywhere."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Sources: NVIDIA/gpu-driver-container (ubuntu24.04/nvidia-driver), nvidia-contain
 gpu-operator (assets/state-driver) and k8s-driver-manager (cmd/driver-manager).
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Source: github.com/NVIDIA/mig-parted, deployments/systemd/config-default.yaml at
 no devices, and are omitted.
 """
 
-from __future__ import annotations
-
 Layouts = dict[str, dict[str, int]]
 """The number of devices of each profile on one GPU, by mig-parted's name of the layout."""
 

@@ -4,8 +4,6 @@ The node has three GPUs: gpu0 runs a process, gpu1 has a MIG device, and gpu2 re
 that differs from the healthy node, in the notation of `nvml_probe.differences`. An empty outcome means that nothing is lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Runs every NVML reader of the services once, and reports what each found. Needs a process of its own: it loads NVML."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from dataclasses import asdict

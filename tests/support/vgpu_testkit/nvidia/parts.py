@@ -1,7 +1,5 @@
 """Locates the files that `make nvidia` puts into its cache folder."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Puts NVIDIA's real driver files and hook on a fake node. Only NVML stays the mock: the real one needs the kernel driver."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

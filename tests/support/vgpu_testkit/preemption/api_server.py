@@ -3,8 +3,6 @@
 It adds what preemption needs to the webhook's server: more resources, merge patches, and pods that terminate. No scheduler runs.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 from vgpu_kube.scheduling import holds

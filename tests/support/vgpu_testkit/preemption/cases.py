@@ -3,8 +3,6 @@
 The victims are ReplicaSets, and 50 pods of their priority wait for the same GPUs. A case ends the victims' grace period itself.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import closing
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Asks for the choice of victims in a World directly, without the planner's holds and timers."""
 
-from __future__ import annotations
-
 from vgpu_controller.preemption.policy import choice
 from vgpu_controller.preemption.policy.demands import demand_of
 from vgpu_controller.preemption.policy.sources import sources

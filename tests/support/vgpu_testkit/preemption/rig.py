@@ -3,8 +3,6 @@
 No kubelet runs. A thread stands in for it: it removes a terminating pod at the end of its grace period.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -3,8 +3,6 @@
 Each case fills the nodes with ReplicaSets, and returns the options of the pods that then need a GPU.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Most scenarios have one scheduling rule, which relates the waiting pod to some `marked` pods or to some nodes.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from contextlib import closing

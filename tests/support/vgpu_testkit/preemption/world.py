@@ -1,7 +1,5 @@
 """A cluster in memory for the planner, with a clock that the test moves. No scheduler runs: the test binds pods."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from itertools import count
 

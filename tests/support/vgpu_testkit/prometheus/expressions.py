@@ -3,8 +3,6 @@
 A misspelt metric or label is no error for Prometheus: the answer is empty, and an alert never fires.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Set
 

@@ -3,8 +3,6 @@
 Times are minutes after `START`. Backfilled series have no staleness markers, so Prometheus's lookback extends each of them.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import socket

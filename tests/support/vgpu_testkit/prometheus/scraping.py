@@ -3,8 +3,6 @@
 Source: prometheus-operator pkg/prometheus/promcfg.go, generatePodMonitorConfig.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 

@@ -3,8 +3,6 @@
 All calls block, so that the server outlives the event loop in which it was filled.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time

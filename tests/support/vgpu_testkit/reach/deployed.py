@@ -4,8 +4,6 @@ Host paths that are ours, kubelet's or the runtime's lead to a fake node. AppArm
 none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path

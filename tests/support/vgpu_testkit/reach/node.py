@@ -4,8 +4,6 @@ Starts containerd, our services, tenants' containers and those of the DaemonSet.
 what they reach as JSON {container: [line...]}. When it ends, the kernel ends all that it started.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json

@@ -8,8 +8,6 @@ can be used without the right to list it. Without an argument the program stands
 its /proc/<pid> as `vgpu_daemon.run` does.
 """
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

@@ -1,7 +1,5 @@
 """A registration call made by the test's own process. registry takes it for the container in which the fake /proc shows it."""
 
-from __future__ import annotations
-
 import os
 from pathlib import PurePath
 

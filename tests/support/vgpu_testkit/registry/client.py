@@ -1,7 +1,5 @@
 """Runs the static device-client as a process of a container, with the arguments that the enforcement library uses."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from asyncio.subprocess import Process

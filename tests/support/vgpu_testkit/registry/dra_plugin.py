@@ -1,7 +1,5 @@
 """A stand-in for dra-plugin in tests of registry: serves Registrations on the node's private socket."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Notes which paths this process opens, lists or stats, in any thread. The calls themselves are not changed."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import PurePosixPath

@@ -1,7 +1,5 @@
 """Hands the registration sockets of a node to registry, as dra-plugin does, for tests that have no dra-plugin."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -3,8 +3,6 @@
 Shares no code with nri-plugin.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

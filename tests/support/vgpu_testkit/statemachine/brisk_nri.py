@@ -1,7 +1,5 @@
 """nri-plugin with short pauses between its retries, for tests that restart dra-plugin and the runtime hundreds of times."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """The steps of the state machine on a node where dra-plugin prepares claims without NRI."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 

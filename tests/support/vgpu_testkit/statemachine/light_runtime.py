@@ -4,8 +4,6 @@ CDI edits, NRI calls, their order and the effect of a rejection are those of the
 test can make thousands of containers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -3,8 +3,6 @@
 Pure, except `look`. Says what may be on the disk after a step. Knows no process and no call.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """The steps of the state machine that resize a container, attach a GPU to it, and undo both."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine
 from typing import Any
 

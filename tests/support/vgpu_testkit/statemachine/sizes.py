@@ -3,8 +3,6 @@
 A container is never without its limit. Its limit is its claim plus its active extensions. The limits on a GPU fit the GPU.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path

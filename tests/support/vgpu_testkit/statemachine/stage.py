@@ -3,8 +3,6 @@
 Owns what a step may rely on and what must hold after it. `steps` has the steps.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -4,8 +4,6 @@ Each step acts on the real services and says what the claims/ tree may hold afte
 during which a service is killed lists every outcome that is right.
 """
 
-from __future__ import annotations
-
 import os
 import uuid
 from collections.abc import Coroutine, Sequence

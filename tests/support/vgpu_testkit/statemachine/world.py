@@ -1,7 +1,5 @@
 """The one node that all examples of a state machine share, and the event loop in which the test's side runs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Coroutine

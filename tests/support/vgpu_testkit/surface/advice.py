@@ -4,8 +4,6 @@ A message is any string of several words, so a new one needs no registration. A 
 to the program in "PROGRAM's --flag", or else to the program that prints the message.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import json

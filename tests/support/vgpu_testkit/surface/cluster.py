@@ -1,7 +1,5 @@
 """Extracts the names in API objects: labels, annotations, taints, Event reasons, device attributes and classes."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Extracts the metrics that the services serve."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Extracts what users pass to the services: flags, variables and feature gates."""
 
-from __future__ import annotations
-
 import ast
 import importlib
 from collections.abc import Iterator

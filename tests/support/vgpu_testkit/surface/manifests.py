@@ -1,7 +1,5 @@
 """Extracts from the kustomize tree what users' overlays and alert routes refer to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from typing import Any

@@ -1,7 +1,5 @@
 """The syntax trees of the product, for names that no parser or registry lists."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from functools import cache

@@ -1,7 +1,5 @@
 """The used machine as the API server and the monitor show it. The slices are dra-plugin's, and the webhook converts the pods."""
 
-from __future__ import annotations
-
 import uuid
 from collections import defaultdict
 from collections.abc import Iterator

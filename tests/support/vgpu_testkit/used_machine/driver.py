@@ -1,7 +1,5 @@
 """The used machine's GPUs in the simulated driver."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vgpu_gpus.inventory import Gpu

@@ -1,7 +1,5 @@
 """The lender on a real claims/ tree, with an RTX 2070 whose usage the test sets. A stop is recorded, never sent."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from itertools import count

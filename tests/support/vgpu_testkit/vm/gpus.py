@@ -1,7 +1,5 @@
 """The GPUs of the test module in the test VM, and the static program that allocates their memory. Both are in tests/vm/kernel."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 It overwrites system directories, so it runs in the guest of tests/vm/run.sh only.
 """
 
-from __future__ import annotations
-
 import subprocess
 import tempfile
 from dataclasses import replace

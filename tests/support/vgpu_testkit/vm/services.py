@@ -3,8 +3,6 @@
 The containers mount this repository and its Python in place of our images.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import sys

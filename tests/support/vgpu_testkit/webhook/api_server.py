@@ -4,8 +4,6 @@
 it with the `virtual_time` fixture.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Constructors for the webhook's parts, as in an installation with the default settings and no other component."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from vgpu_webhook.admission import AdmissionResponse

@@ -1,7 +1,5 @@
 """The webhook's real watch caches on the in-memory API server, with the device classes that we install."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping

@@ -1,7 +1,5 @@
 """A namespace with a GPU budget, and the webhook's replicas that decide for it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 

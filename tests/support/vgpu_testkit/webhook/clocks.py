@@ -1,7 +1,5 @@
 """A separate wall clock for each replica of the webhook that a test runs in its own process."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator

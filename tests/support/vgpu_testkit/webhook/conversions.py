@@ -1,7 +1,5 @@
 """Converts pods with legacy resource names, and summarizes the result."""
 
-from __future__ import annotations
-
 from datetime import date
 
 from vgpu_testkit.webhook.bare import conversion_context

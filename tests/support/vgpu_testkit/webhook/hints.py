@@ -1,7 +1,5 @@
 """A cluster for the tests of node hints. The tests act as its scheduler."""
 
-from __future__ import annotations
-
 import asyncio
 from copy import deepcopy
 from dataclasses import replace

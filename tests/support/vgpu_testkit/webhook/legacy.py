@@ -1,7 +1,5 @@
 """Pods with the resource names of HAMi and vgpu-manager, before and after their conversion."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from copy import deepcopy
 from typing import Any

@@ -1,7 +1,5 @@
 """Claims for MIG devices, and a webhook that knows nodes with dynamic MIG."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from vgpu_testkit.webhook.bare import claim_validator

@@ -1,7 +1,5 @@
 """Kubernetes objects for the tests of the webhook's handlers. Namespaced objects are in the namespace `lab`."""
 
-from __future__ import annotations
-
 import uuid
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Pods with scheduling gates and their claims, as Kubernetes writes them. For the tests of GPU budgets."""
 
-from __future__ import annotations
-
 from vgpu_testkit.webhook.objects import allocated, claim, devices, metadata
 from vgpu_testkit.webhook.slices import Object
 

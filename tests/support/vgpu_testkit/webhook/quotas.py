@@ -1,7 +1,5 @@
 """The parts of a webhook replica that enforce ResourceQuotas on legacy resource names."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The webhook's HTTPS server on a port of its own, asked as the API server asks it."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

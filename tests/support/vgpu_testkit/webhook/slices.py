@@ -1,7 +1,5 @@
 """ResourceSlices as dra-plugin publishes them, for a webhook that needs no node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 Object = dict[str, Any]

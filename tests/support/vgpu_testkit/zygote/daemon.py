@@ -1,7 +1,5 @@
 """Services that start in milliseconds, as forks of one zygote per test process, and whose timers the test sets."""
 
-from __future__ import annotations
-
 import atexit
 import json
 import os

@@ -4,8 +4,6 @@ Talks with `zygote` over one socket, with a JSON object per message. The answer 
 child is reported without a question. When the socket closes, it ends with all its children.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import gc

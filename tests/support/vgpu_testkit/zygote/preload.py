@@ -1,7 +1,5 @@
 """Imported by the zygote only: fills, once, the caches that each start of a service would otherwise fill."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import sys

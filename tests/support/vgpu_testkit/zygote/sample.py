@@ -1,7 +1,5 @@
 """The programs that the zygote's own tests run as its children."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

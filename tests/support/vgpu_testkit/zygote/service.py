@@ -1,7 +1,5 @@
 """The entry point of a forked service: applies the test's timers and crash control, then runs the service's own program."""
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

@@ -7,8 +7,6 @@ A timer is named `module:CONSTANT`, or `module:function.parameter` for the defau
 `.field` may follow for a default that is a dataclass.
 """
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Mapping
 from functools import reduce

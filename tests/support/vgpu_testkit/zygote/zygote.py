@@ -4,8 +4,6 @@ For tests that restart a service hundreds of times. A forked child runs the serv
 and end are those of a process of its own.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

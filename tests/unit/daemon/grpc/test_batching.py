@@ -1,7 +1,5 @@
 """Writes of one event loop iteration reach the peer together, in order, and before the connection ends."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

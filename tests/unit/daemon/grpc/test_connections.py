@@ -1,7 +1,5 @@
 """PeerLimits on connections and calls: the clients of one socket must not lock out those of another."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """A client that floods its connection loses this connection. The server keeps no place and no memory for it."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A cancellation is not lost when grpclib cancels the same call at the same moment."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Before a server stops, `read_all` waits for the calls of the clients that it has accepted."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A tenant that has much work leaves the event loop to the others."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

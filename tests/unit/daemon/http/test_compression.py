@@ -1,7 +1,5 @@
 """A service's documents are compressed for clients that accept it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import aiohttp

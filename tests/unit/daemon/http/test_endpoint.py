@@ -1,7 +1,5 @@
 """Probes, metrics and debug documents, over TCP and over the private unix socket."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """What a client of the HTTP port can do wrong, and a page with a bug."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

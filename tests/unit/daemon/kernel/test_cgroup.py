@@ -1,7 +1,5 @@
 """The pod and container of a process, from the text of /proc/<pid>/cgroup."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_daemon.kernel import cgroup

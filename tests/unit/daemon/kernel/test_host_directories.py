@@ -1,7 +1,5 @@
 """Which change of the host's directories a process in a container notices."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from unittest.mock import Mock

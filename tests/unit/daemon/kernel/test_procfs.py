@@ -1,7 +1,5 @@
 """Reading /proc and the cgroup file systems, in each layout that a node may have."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The system calls that do not depend on how Python was built."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Files in directories where a tenant may write."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The CDI files that define our devices: their content by the runtime's own rules, and how they are written."""
 
-from __future__ import annotations
-
 import json
 import stat
 from dataclasses import replace

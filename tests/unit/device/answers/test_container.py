@@ -1,7 +1,5 @@
 """What a container gets, for each way of listing devices, and which requests are rejected."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import PurePosixPath

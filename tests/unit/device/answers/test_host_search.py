@@ -1,7 +1,5 @@
 """Which files of a node are found for containers, and under which paths the container runtime is told them."""
 
-from __future__ import annotations
-
 from pathlib import Path, PurePosixPath
 
 from vgpu_device.answers.host_files import ExtraFiles

@@ -1,7 +1,5 @@
 """The messages that kubelet receives from the DevicePlugin service."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A resource stays registered, whatever happens to its socket."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

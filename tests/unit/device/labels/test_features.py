@@ -1,7 +1,5 @@
 """The node's labels for each way in which its GPUs are advertised."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What is read of the machine for the labels."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The labels in node-feature-discovery's file and at the API server."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Callable, Mapping

@@ -1,7 +1,5 @@
 """A fake node with 8 GPUs, whose driver has the stand-ins of vgpu_simulator/native/mps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The process of the container `mps`, in a mount namespace of its own as in a container."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

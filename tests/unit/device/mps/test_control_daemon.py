@@ -1,7 +1,5 @@
 """A control daemon's life: started with its limits, found again, changed, ended. After any kill the next attempt succeeds."""
 
-from __future__ import annotations
-
 import os
 import signal
 from contextlib import suppress

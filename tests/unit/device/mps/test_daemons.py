@@ -1,7 +1,5 @@
 """What device-plugin learns of the daemons: a resource is ready only while its daemon answers."""
 
-from __future__ import annotations
-
 import os
 import signal
 from itertools import count

@@ -1,7 +1,5 @@
 """The places of the files are those of NVIDIA's device plugin."""
 
-from __future__ import annotations
-
 from pathlib import PurePosixPath as P
 
 from vgpu_gpus.mps.paths import client_paths

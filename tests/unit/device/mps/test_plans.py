@@ -1,7 +1,5 @@
 """What each daemon serves, and how the plans pass from process to process."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_device.mps.plans import plan_daemons

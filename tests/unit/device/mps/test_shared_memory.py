@@ -1,7 +1,5 @@
 """The memory that MPS shares with its clients is a file system of its own."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

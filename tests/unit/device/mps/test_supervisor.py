@@ -1,7 +1,5 @@
 """The daemons follow the plans: started, restarted with growing pauses, ended, and left alone if nothing changed for them."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 

@@ -1,7 +1,5 @@
 """Which devices are preferred. The best group of GPUs is compared with one that is found by trying all, on known machines."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Preferred allocation where the first criterion does not decide."""
 
-from __future__ import annotations
-
 from vgpu_device.preference.groups import best_group
 from vgpu_device.preference.replicas import distribute, pack
 

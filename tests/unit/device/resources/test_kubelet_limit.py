@@ -1,7 +1,5 @@
 """The computed size of a device list agrees with protobuf's encoding."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

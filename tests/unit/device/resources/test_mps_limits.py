@@ -1,7 +1,5 @@
 """Which resources MPS can share."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Which resources a node has, for each MIG strategy and way of sharing, and the warning if one cannot be advertised."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """NVIDIA's flags among the process's own options."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_daemon import options

@@ -1,7 +1,5 @@
 """Configurations of the kinds that NVIDIA's documentation shows, as people have them in their clusters."""
 
-from __future__ import annotations
-
 from pathlib import PurePosixPath
 
 import pytest

@@ -1,7 +1,5 @@
 """What is said of the keys without effect."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_device.settings.document import parse_document

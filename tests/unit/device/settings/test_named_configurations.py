@@ -1,7 +1,5 @@
 """Which named configuration a node selects, by the variables of NVIDIA's config-manager."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_device.settings.parse import parse_named_configurations

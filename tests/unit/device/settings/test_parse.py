@@ -1,7 +1,5 @@
 """NVIDIA's settings from the command line, the environment and the file, as one value or one error."""
 
-from __future__ import annotations
-
 from pathlib import PurePosixPath
 
 import pytest

@@ -1,7 +1,5 @@
 """The settings in force while the configuration file changes in every way in which people and programs change it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Which resources are shared, by the section `sharing` of the configuration file."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_device.settings.document import parse_document

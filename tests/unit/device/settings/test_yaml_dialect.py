@@ -1,7 +1,5 @@
 """Forms of YAML. The expected values are what NVIDIA's api/config/v1 (commit 1b826acc6) reads from the same bytes."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_device.settings.parse import parse_settings

@@ -1,7 +1,5 @@
 """Claims from an API server: a strict one in this process, reached through a kubeconfig."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """Whole GPUs and MIG devices from Prepare to Unprepare, beside shares of GPUs or alone."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

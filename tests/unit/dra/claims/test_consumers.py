@@ -1,7 +1,5 @@
 """The pods of a claim, from an API server and from manifests: which of them count, and what keeps them from being known."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

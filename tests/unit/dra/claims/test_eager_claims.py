@@ -1,7 +1,5 @@
 """A claim prepared without NRI, on a real tree: its partitions are there from Prepare to Unprepare, whole or not at all."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

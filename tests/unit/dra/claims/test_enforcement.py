@@ -1,7 +1,5 @@
 """Whether the enforcement library, the driver or both limit the shares of a claim."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

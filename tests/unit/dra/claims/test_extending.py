@@ -1,7 +1,5 @@
 """Resizes on a real claims/ tree, with restarts and every rejection."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import mmap

@@ -1,7 +1,5 @@
 """The decisions about an extension, without files. `test_extending` has their effects on a running container."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

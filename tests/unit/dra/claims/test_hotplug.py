@@ -1,7 +1,5 @@
 """Attaches and detaches GPUs on a real claims/ tree, also while GPUs are lost."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

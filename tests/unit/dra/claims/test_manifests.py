@@ -1,7 +1,5 @@
 """Claims from a directory of manifests."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """When the record of an admin device, a MIG device or an extension still matches the claim's allocation."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

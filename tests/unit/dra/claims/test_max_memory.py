@@ -1,7 +1,5 @@
 """The maximum that Prepare records for a claim."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

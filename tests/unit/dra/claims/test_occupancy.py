@@ -1,7 +1,5 @@
 """The last guard: a GPU is used in one mode and never beyond its published capacity, in any order of claims."""
 
-from __future__ import annotations
-
 import re
 import sys
 import threading

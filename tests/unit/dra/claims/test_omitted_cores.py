@@ -1,7 +1,5 @@
 """The compute policy that Prepare records for the claim of a container without cores."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

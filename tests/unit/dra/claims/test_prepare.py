@@ -1,7 +1,5 @@
 """What Prepare decides: which devices, which shares, and that a repetition changes nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from decimal import Decimal

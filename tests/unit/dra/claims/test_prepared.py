@@ -1,7 +1,5 @@
 """Prepare and Unprepare on a real tree: whole or not at all, and a repetition writes nothing."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

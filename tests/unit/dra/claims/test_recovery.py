@@ -1,7 +1,5 @@
 """What a dead predecessor's tree means."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from vgpu_dra.claims.policy.recovery import ClaimOnDisk, RecoveryPlan, plan_recovery

@@ -1,7 +1,5 @@
 """A container with shares of two claims, through NRI: one partition, in the lowest claim; the other refers to it."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Which time slices and MPS control daemons a claim's configuration gives its whole GPUs, and how the record stores them."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

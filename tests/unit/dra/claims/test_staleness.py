@@ -1,7 +1,5 @@
 """Whether a prepared claim still has the devices that the scheduler has allocated to it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A claim keeps its capacity until its containers have exited, however long that takes."""
 
-from __future__ import annotations
-
 import errno
 import shutil
 from contextlib import asynccontextmanager

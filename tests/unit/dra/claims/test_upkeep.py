@@ -1,7 +1,5 @@
 """Background jobs are requested often and run once, and no fault stops them."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

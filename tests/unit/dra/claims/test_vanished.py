@@ -1,7 +1,5 @@
 """Which claims go when the API server has them no more."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from typing import Any

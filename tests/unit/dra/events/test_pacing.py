@@ -1,7 +1,5 @@
 """Which Events are written, when, and how they look."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

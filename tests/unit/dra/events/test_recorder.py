@@ -1,7 +1,5 @@
 """What was told is in the API server, or is counted; telling never waits."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """When the taint of an unwritable disk begins and ends, and how often it is reported."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import PurePath

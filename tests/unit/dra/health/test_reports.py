@@ -1,7 +1,5 @@
 """What dra-plugin tells of the health of its GPUs: to kubelet, to the Node, and in its metrics."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing

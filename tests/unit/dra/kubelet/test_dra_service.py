@@ -1,7 +1,5 @@
 """One Prepare of kubelet's: what it waits for, and that each claim of a call is answered for itself."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import replace

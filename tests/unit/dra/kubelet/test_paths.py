@@ -1,7 +1,5 @@
 """The names of kubelet's two sockets: one pair for each pod, and which pairs predecessors may have left."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What is held while it may still succeed, and that it ends."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 
 import pytest

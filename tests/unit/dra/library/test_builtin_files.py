@@ -1,7 +1,5 @@
 """dra-plugin installs and repairs the built-in library's files."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """dra-plugin validates the built-in library against the node's driver."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The two init containers of the DaemonSet vgpu-library, run as processes with the commands of the manifest."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -1,7 +1,5 @@
 """A share gets a front under libcuda's names. tests/library and tests/containerd load it."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path, PurePosixPath

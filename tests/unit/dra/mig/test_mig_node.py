@@ -1,7 +1,5 @@
 """A node follows its pool, MIG Manager's label and the claims: dra-plugin's control plane with its timers, on a virtual clock."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack

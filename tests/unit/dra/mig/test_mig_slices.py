@@ -1,7 +1,5 @@
 """The ResourceSlices of a node with dynamic MIG, and of one with the admin device."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which cgroup.kill is written. The cgroups are plain directories; tests/vm has the kernel's."""
 
-from __future__ import annotations
-
 import errno
 import os
 from dataclasses import replace

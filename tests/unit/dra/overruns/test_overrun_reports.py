@@ -1,7 +1,5 @@
 """Who is told of an overrun, and when. Times are the shipped ones, on a virtual clock."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from dataclasses import replace

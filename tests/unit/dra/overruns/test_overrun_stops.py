@@ -3,8 +3,6 @@
 A test that expects no stop ends with the change that causes one.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

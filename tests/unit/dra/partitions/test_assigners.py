@@ -1,7 +1,5 @@
 """What holds of a container's partition in whichever way its claim is prepared: one suite for both assigners."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 VGPU_ASSIGNMENT_EXAMPLES chooses how many lives are lived.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import tempfile

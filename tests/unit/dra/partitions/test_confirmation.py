@@ -1,7 +1,5 @@
 """Which containers kubelet is asked about, and what its word does."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Whether a container may have what its grants say: one test per rejection, with the message that a user reads."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

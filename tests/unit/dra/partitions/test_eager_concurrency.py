@@ -1,7 +1,5 @@
 """Everyone at once on a claim whose partitions were made at Prepare: NRI's events, registrations, Synchronize, housekeeping."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """RecordStart binds a container that was created while nri-plugin was unavailable, or rejects it with the specific reason."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 import pytest

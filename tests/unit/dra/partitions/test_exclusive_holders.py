@@ -1,7 +1,5 @@
 """One live container per request: who is live, and when a dead holder makes way."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Edits of another NRI plugin that the containerd releases of tests/containerd ignore."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

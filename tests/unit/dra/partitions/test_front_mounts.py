@@ -1,7 +1,5 @@
 """The checks of a container accept the mounted front at any place, but only read-only."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

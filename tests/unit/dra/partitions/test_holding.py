@@ -1,7 +1,5 @@
 """Who may hold a request: exclusive, by runtime id, and no dead holder goes before the runtime has spoken."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What kubelet lists for a container against what the container shows."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

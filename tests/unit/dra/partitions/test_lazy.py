@@ -1,7 +1,5 @@
 """What a container of a claim is given where NRI adjusts it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

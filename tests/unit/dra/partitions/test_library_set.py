@@ -1,7 +1,5 @@
 """Which files of the external library can enforce a container's limits. The bytes of the library are those of real builds."""
 
-from __future__ import annotations
-
 import struct
 from pathlib import Path
 

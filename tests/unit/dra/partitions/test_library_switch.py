@@ -3,8 +3,6 @@
 The external library's claims and containers are those of 0.10.0, so a switch to the built-in one is also the upgrade.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

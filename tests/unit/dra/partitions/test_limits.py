@@ -1,7 +1,5 @@
 """Shares of a container as slots. The bytes are compared in tests/contract."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Whether the node can enforce limits, while the library files and the driver change under a running process."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Partitions made, started, listed and released, on a real tree, with /proc and cgroups as folders."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import replace

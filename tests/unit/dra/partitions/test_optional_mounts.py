@@ -1,7 +1,5 @@
 """The mounts for Nix and for logins: who gets them, and that they neither stop a container nor weaken the start check."""
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

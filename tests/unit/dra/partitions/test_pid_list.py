@@ -1,7 +1,5 @@
 """The PID list of a container that has more processes than the enforcement library reads."""
 
-from __future__ import annotations
-
 from vgpu_dra.partitions.policy.pid_list import plan_list
 
 

@@ -1,7 +1,5 @@
 """What a pod may request besides a share of a GPU, on a node where the runtime does not report its containers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

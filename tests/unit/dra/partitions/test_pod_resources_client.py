@@ -1,7 +1,5 @@
 """What kubelet's podresources socket answers, and what becomes of it when it does not."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What nri-plugin says while something else is under way, or could not say at all."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path

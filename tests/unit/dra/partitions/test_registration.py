@@ -1,7 +1,5 @@
 """Who may take a partition by registering: by the kernel's word, one at a time, and with our files before its eyes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

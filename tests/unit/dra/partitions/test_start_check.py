@@ -1,7 +1,5 @@
 """What the mount table of a started container must show. The tables are those of runc, with the attack's line added."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """What Synchronize finds when it compares the runtime's containers with the bindings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import asdict, replace
 from pathlib import Path

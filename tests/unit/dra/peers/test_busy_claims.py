@@ -3,8 +3,6 @@
 And calls that cannot be retried: they are answered however busy the others are.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Which pods fill the messages in which containerd tells plug-ins of its containers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """By NRI or without it: what a claim that is prepared now is told, and for how long it is held before."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

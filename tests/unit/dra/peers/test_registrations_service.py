@@ -1,7 +1,5 @@
 """registry's calls: a rejection is counted and logged as that of any other call."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The list of live containers, which comes in several calls if it is long."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_dra.peers.session_list import SessionList

@@ -1,7 +1,5 @@
 """An absence of nri-plugin is told once it is long, and once."""
 
-from __future__ import annotations
-
 from vgpu_dra.peers.session_watch import SessionWatch
 from vgpu_testkit.logs.node_events import NodeEvents
 from vgpu_testkit.messages import Mentions

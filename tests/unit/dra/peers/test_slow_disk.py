@@ -1,7 +1,5 @@
 """Containers start while other claims are prepared on a slow disk. nri-plugin is the real one, with the shipped deadlines."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections.abc import AsyncIterator

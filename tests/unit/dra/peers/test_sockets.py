@@ -1,7 +1,5 @@
 """The private sockets of nri-plugin and registry."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from grpclib.const import Handler

@@ -1,7 +1,5 @@
 """kubelet decides whether a container without a claim keeps the GPUs in its NVIDIA_VISIBLE_DEVICES."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Messages as values: what the decoders let through is rejected here, naming the field."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

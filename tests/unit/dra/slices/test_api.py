@@ -1,7 +1,5 @@
 """How the API server's release and a dry run are requested, and what an invalid response means."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any

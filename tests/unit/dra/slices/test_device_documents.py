@@ -1,7 +1,5 @@
 """How a device of a GPU is described: upstream's names, attributes and capacities, on the API's grid."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which devices are published, which counters they consume, and which taints they get."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 from typing import Any

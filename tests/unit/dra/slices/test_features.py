@@ -1,7 +1,5 @@
 """Which fields an API server keeps, as inferred from its release and from its response to a dry run."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """How the published devices follow the claims that use the node's GPUs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Which Nodes and slices mean that another GPU stack allocates our GPUs, and what follows for devices and claims."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import PurePosixPath
 from typing import Any

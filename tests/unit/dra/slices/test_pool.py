@@ -1,7 +1,5 @@
 """What is written to the pool: as little as possible, and never a pool that looks complete but is not."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import count
 from typing import Any

@@ -1,7 +1,5 @@
 """How the options of a pool and the features of the cluster change the published devices."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

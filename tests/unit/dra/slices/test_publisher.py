@@ -1,7 +1,5 @@
 """The publishing loop against an API server over HTTP: what it writes, when it writes nothing, what it does when told no."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

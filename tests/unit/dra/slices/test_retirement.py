@@ -1,7 +1,5 @@
 """When a retired MIG placement leaves the ResourceSlices. `mig/test_mig_node` tests this with the whole control plane."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_daemon import run

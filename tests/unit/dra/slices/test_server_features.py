@@ -1,7 +1,5 @@
 """The publishing loop with GPUs that are partitioned or unhealthy, and with API servers that keep less than was written."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """When a node can serve, by the devices that it has published."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """When two slices say the same, and how a stored one is read."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

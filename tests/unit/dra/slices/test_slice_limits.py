@@ -1,7 +1,5 @@
 """Every GPU model fits Kubernetes' limits for ResourceSlices, and a device that does not is withheld alone."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Prepare's check for other GPU stacks, while one of its sources does not respond."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

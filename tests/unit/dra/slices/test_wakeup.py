@@ -1,7 +1,5 @@
 """When dra-plugin annotates a ResourceSlice. tests/cluster/test_counted_twice.py shows the effect on the real scheduler."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

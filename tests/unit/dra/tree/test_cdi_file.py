@@ -1,7 +1,5 @@
 """Names and documents of the CDI file; examples/ has the whole file of a claim, and a contract test compares it."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

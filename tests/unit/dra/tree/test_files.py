@@ -1,7 +1,5 @@
 """The claims/ tree and the CDI folder: what start-up makes and removes, and what is discarded."""
 
-from __future__ import annotations
-
 import os
 import resource
 from pathlib import Path, PurePosixPath

@@ -1,7 +1,5 @@
 """What the ledger counts of its bindings, and where it finds records."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

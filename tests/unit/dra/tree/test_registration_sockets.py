@@ -1,7 +1,5 @@
 """Each partition has a registration socket of its own, which dra-plugin makes and hands to registry."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Claims share CDI specs, so that the runtime parses the driver's files once."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

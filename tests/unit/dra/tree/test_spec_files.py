@@ -1,7 +1,5 @@
 """Which CDI spec has a claim's devices, and when it is written. `test_shared_specs` tests this through Prepare and Unprepare."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -1,7 +1,5 @@
 """When a node writes its claims' usage."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import replace

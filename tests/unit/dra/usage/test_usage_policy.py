@@ -1,7 +1,5 @@
 """Which readings a claim gets, which changes count, and how a claim with several containers is paced."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

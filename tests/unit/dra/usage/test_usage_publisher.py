@@ -1,7 +1,5 @@
 """From the monitor's socket to the status of claims, with the stand-in API server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """What makes a GPU or a MIG device unhealthy, and how it recovers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from itertools import permutations, product

@@ -1,7 +1,5 @@
 """The file in which the health of the GPUs outlives the process."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

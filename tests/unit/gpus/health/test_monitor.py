@@ -1,7 +1,5 @@
 """The monitor between NVML, the disk and those who are told."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections import Counter

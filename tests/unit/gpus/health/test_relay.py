@@ -1,7 +1,5 @@
 """Which events count, when gpu-setup and dra-plugin both receive them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Which containers of a pod use a claim, for every way in which a pod can refer to it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Which containers share a partition made at Prepare, what it is called, and which claims cannot have one."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """What a pod says is mounted into its containers: volumes, disks, and the file for its last words."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

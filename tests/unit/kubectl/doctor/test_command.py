@@ -1,7 +1,5 @@
 """`kubectl vgpu doctor` finds what is wrong, says what to do, and ends with 1."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

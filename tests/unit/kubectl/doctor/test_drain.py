@@ -1,7 +1,5 @@
 """`kubectl vgpu doctor` during the drain of a cluster's only node, which the webhook's PodDisruptionBudget blocks."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

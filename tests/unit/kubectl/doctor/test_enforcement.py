@@ -1,7 +1,5 @@
 """What `kubectl vgpu doctor` reports from dra-plugin's metrics: memory limits in the kernel, and the enforcement library."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection

@@ -1,7 +1,5 @@
 """`kubectl vgpu doctor` finds GPU requests that can never run, unpublished GPUs, and GPUs that need no claim."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.commands.doctor.command import doctor

@@ -1,7 +1,5 @@
 """`kubectl vgpu doctor` names the running pods that have lost a claim."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.commands.doctor.command import doctor

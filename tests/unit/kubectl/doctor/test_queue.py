@@ -1,7 +1,5 @@
 """`kubectl vgpu doctor` warns before usage updates and a long queue stall the scheduler."""
 
-from __future__ import annotations
-
 import json
 import time
 

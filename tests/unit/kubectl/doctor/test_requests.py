@@ -1,7 +1,5 @@
 """`kubectl vgpu doctor` reads nothing twice."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from urllib.parse import urlsplit
 

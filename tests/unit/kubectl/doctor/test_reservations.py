@@ -1,7 +1,5 @@
 """`kubectl vgpu doctor` names containers that outlive their pod, and claims without their finalizer."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """`kubectl vgpu doctor` warns of second schedulers that may be too old, and of no others."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.commands.doctor.command import doctor

@@ -1,7 +1,5 @@
 """Which nodes, claims and releases `kubectl vgpu doctor` reports, and which it leaves out."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """`kubectl vgpu doctor` names the setting to change when our pod waits for a host directory."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.commands.doctor.finding import Finding

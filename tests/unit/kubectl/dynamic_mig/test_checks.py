@@ -1,7 +1,5 @@
 """What `doctor`, `bundle` and `selftest` report about dynamic MIG and admin access."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What `why` says of claims for dynamic MIG and admin access. test_why_oracle compares its verdicts with the scheduler."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

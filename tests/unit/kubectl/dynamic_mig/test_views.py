@@ -1,7 +1,5 @@
 """How `top`, `who`, `describe`, the page and `vgpuctl` show dynamic MIG and admin access."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from random import Random

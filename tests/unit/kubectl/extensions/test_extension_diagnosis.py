@@ -1,7 +1,5 @@
 """What `why`, `doctor` and the web page's list of pending pods report about companions and the hotplug device."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 

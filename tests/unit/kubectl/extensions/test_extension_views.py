@@ -1,7 +1,5 @@
 """`top`, `who`, `describe` and the web page count an extension for its target, once."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from itertools import permutations

@@ -1,7 +1,5 @@
 """What `doctor` reports about objects that came back from a backup without their owners."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from vgpu_kubectl.commands.doctor.command import doctor

@@ -1,7 +1,5 @@
 """A pool for shares beside a node with NVIDIA's device plugin."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.kubectl.mixed import MixedCluster

@@ -1,7 +1,5 @@
 """How `report` reaches Prometheus, and what it says if it cannot. tests/prometheus checks the numbers."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The report's period and grouping, and the pieces in which it is read."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """A crowded GPU, and the user who resizes the pod on it."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

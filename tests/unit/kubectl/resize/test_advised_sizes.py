@@ -1,7 +1,5 @@
 """Following the advice of `kubectl vgpu resize` works."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The command lines of resize, attach and detach."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.parser import cluster_parser

@@ -1,7 +1,5 @@
 """`kubectl vgpu resize`: the order of its writes, and what remains after a failure or a signal."""
 
-from __future__ import annotations
-
 import gc
 import io
 import json

@@ -1,7 +1,5 @@
 """`resize` and `attach` offer only capacity that the scheduler would allocate."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """What an extension and its companion inherit from the target and its namespace."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.extensions.manifests import plan_claim, plan_companion, plan_name

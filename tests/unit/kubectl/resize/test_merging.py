@@ -1,7 +1,5 @@
 """Resizes keep the extensions of a share few."""
 
-from __future__ import annotations
-
 import json
 import random
 

@@ -1,7 +1,5 @@
 """Which extensions a command creates and deletes, and why it is rejected."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

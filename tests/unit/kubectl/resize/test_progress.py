@@ -1,7 +1,5 @@
 """When the command keeps waiting for a companion, and when it gives up."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.extensions.progress import describe_wait, is_prepared, messages_about

@@ -1,7 +1,5 @@
 """A shrink respects the container's usage, also if it borrows."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

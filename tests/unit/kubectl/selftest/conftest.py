@@ -1,7 +1,5 @@
 """The container of the self-test's probe."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The units and bounds of the self-test's arguments."""
 
-from __future__ import annotations
-
 from argparse import ArgumentTypeError
 from collections.abc import Callable
 

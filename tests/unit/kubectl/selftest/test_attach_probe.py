@@ -1,7 +1,5 @@
 """The real attach probe over mock drivers that treat a device node with mode 000 in different ways."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

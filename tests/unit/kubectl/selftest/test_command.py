@@ -1,7 +1,5 @@
 """`kubectl vgpu selftest` until it creates its Job. tests/cluster/test_playground.py has the rest."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """`kubectl vgpu selftest` when its pod is unschedulable or would take borrowed memory, and its cleanup after a failure."""
 
-from __future__ import annotations
-
 import json
 import signal
 from concurrent.futures import ThreadPoolExecutor

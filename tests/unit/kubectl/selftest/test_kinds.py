@@ -1,7 +1,5 @@
 """Which kind of GPU the self-test chooses, and how its pod and its claim request it."""
 
-from __future__ import annotations
-
 import subprocess
 from argparse import ArgumentTypeError
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The checks `xids` and `setup-poll`, on the metrics that dra-plugin's own code exports."""
 
-from __future__ import annotations
-
 import pytest
 from prometheus_client import generate_latest
 

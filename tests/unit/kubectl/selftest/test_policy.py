@@ -1,7 +1,5 @@
 """The self-test's decisions about its pod and the monitor's reading."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The real probe over the mock libcuda and the enforcement library, and the checks that its log leads to."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

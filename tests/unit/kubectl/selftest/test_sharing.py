@@ -1,7 +1,5 @@
 """The checks of MPS and time slices by claim, with the real probe. tests/cluster/test_sharing.py runs them on a node."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The check `short-form`. tests/cluster/test_helm.py runs it against the real API server."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The real probe's trials over the mock libcuda, with the built-in library or a faulty external one, and their checks."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Callable, Iterable

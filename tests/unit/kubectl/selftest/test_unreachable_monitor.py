@@ -1,7 +1,5 @@
 """The checks that need the monitor, in a cluster whose firewall keeps the API server from its port."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The check `utilization`: the real probe's load, as the monitor's code reads it from the mock NVML."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The self-test's verdicts on recorded numbers that the simulator cannot produce on demand."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """How often the cluster is read for the page, and what happens when it does not answer."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection
 

@@ -1,7 +1,5 @@
 """Who gets the page of `kubectl vgpu ui`, and what others get: nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from http.client import HTTPConnection, HTTPResponse
 from threading import Thread

@@ -1,7 +1,5 @@
 """`kubectl vgpu ui` as a user starts it: with their kubectl, and until Ctrl-C."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

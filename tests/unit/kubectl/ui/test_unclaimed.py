@@ -1,7 +1,5 @@
 """The page lists pods whose claim was not created, whatever prevents it."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.kubectl.documents import Object, waiting_claim

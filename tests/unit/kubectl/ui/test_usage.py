@@ -1,7 +1,5 @@
 """Which monitors the page queries, and how their trends add up."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from vgpu_kubectl.commands.ui.document import PageDescriber

@@ -1,7 +1,5 @@
 """Which pods the page shows as waiting for a GPU, and why."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.dra.values import h100

@@ -1,7 +1,5 @@
 """`kubectl vgpu ui` lists once and then watches, whatever happens to the connection."""
 
-from __future__ import annotations
-
 import gc
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A user with only the role `view`."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.kubectl.tenant import Tenant

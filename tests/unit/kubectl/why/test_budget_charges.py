@@ -1,7 +1,5 @@
 """What `top` charges to a budget for a claim."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.budgets import Amount, GpuBudget

@@ -1,7 +1,5 @@
 """What the commands show of pods that have or had a scheduling gate, in a namespace with a GPU budget."""
 
-from __future__ import annotations
-
 import json
 
 from vgpu_testkit.kubectl.documents import Object, claim

@@ -1,7 +1,5 @@
 """Whether requests fit on GPUs, and which pods are in their way. test_why_oracle compares this with the scheduler."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

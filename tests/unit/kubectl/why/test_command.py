@@ -1,7 +1,5 @@
 """Which objects `kubectl vgpu why` consults for a pod in each stage of its life."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

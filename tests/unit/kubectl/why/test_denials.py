@@ -1,7 +1,5 @@
 """The plugin reads a budget's denial."""
 
-from __future__ import annotations
-
 from vgpu_kubectl.model.objects.denials import parse_figures
 
 

@@ -1,7 +1,5 @@
 """Container states and Events as reasons."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.model.events import container_symptoms, explain_known_messages, latest_warnings

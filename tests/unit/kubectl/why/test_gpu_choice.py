@@ -1,7 +1,5 @@
 """`why` explains a share by the annotation with which it chose its GPU."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.cel.gpu_choice import USE_GPU, parse_choice

@@ -1,7 +1,5 @@
 """`why` for a tenant whose pod or claim a GPU budget or a ResourceQuota rejects."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.kubectl.documents import Object, waiting_claim

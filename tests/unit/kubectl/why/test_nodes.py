@@ -1,7 +1,5 @@
 """Tolerations and node affinity, evaluated as by the scheduler."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.scheduling.nodes import obstacle

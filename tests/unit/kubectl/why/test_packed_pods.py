@@ -1,7 +1,5 @@
 """What components/packing adds to a pod and its claim are preferences, so `why` says the same as without them."""
 
-from __future__ import annotations
-
 from vgpu_kube.requests.topology import with_preferences
 from vgpu_testkit.kubectl.documents import claim
 from vgpu_testkit.kubectl.scheduling import claim_for, l4, pod_for, published, share, snapshot_of, verdict

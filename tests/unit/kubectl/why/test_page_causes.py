@@ -1,7 +1,5 @@
 """The web page gives the same cause as `why`, with or without a node, to a tenant and to an administrator."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """Causes other than capacity, and the cases in which `why` gives no advice."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A pod whose `nvidia.com/gpu` the scheduler has converted to a claim is treated like a pod with a claim in its spec."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.commands.ui.reading import PageReader

@@ -1,7 +1,5 @@
 """`why` and `doctor` describe the present: what a pod waits for or holds now, and no Event whose cause is over."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which pods `why` names if the holders of the GPUs differ in priority."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.kubectl.documents import claim, share_device, slice_of, waiting_claim

@@ -1,7 +1,5 @@
 """`why` and `doctor` give the remedies that this cluster and this user have."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.pods import container_rules

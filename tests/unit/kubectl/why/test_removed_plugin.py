@@ -1,7 +1,5 @@
 """A device plugin has stopped or was removed from a node of dra-plugin, without a drain."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.commands.doctor.command import doctor

@@ -1,7 +1,5 @@
 """`why` sends no request twice."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

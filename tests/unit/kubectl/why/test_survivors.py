@@ -1,7 +1,5 @@
 """`why` explains pods that wait for a process that has not exited."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.commands.why import why

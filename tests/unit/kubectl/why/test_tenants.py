@@ -1,7 +1,5 @@
 """`why` for a tenant whose pod the scheduler rejects, and the tolerations that it prints for any user."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

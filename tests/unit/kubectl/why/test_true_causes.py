@@ -1,7 +1,5 @@
 """`why` names the true cause first, in at most three bullets, and the page of `ui` names the same one."""
 
-from __future__ import annotations
-
 import json
 from argparse import Namespace
 from datetime import UTC, datetime

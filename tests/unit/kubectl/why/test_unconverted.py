@@ -1,7 +1,5 @@
 """`why` and `doctor` find out why the webhook has not converted a pod's GPU limits."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.commands.doctor.command import doctor

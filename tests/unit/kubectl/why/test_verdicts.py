@@ -1,7 +1,5 @@
 """`why` opens with its verdict, and the web page gives the same one."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.commands.ui.reading import PageReader

@@ -1,7 +1,5 @@
 """A pod with a share can be stuck where a plain GPU pod is not. `why` then has a way out, in terms of the user's pods."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kubectl.commands.doctor.policy.node_checks import check_readiness

@@ -1,7 +1,5 @@
 """The plugin where the CEL library cannot be loaded, as with the one-file build on another platform."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`why` for a workload: which pod it explains, and what it says if there is none."""
 
-from __future__ import annotations
-
 import json
 from argparse import ArgumentTypeError
 

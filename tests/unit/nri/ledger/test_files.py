@@ -1,7 +1,5 @@
 """What an instance of nri-plugin knows of the containers is there for the next one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Which containers use a vGPU, and which releases dra-plugin has not received."""
 
-from __future__ import annotations
-
 from vgpu_nri.containers import Pod, Stage, VgpuContainer
 from vgpu_nri.ledger.ledger import MAX_TRACKED, Ledger
 

@@ -1,7 +1,5 @@
 """Request and Response against literal bytes."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

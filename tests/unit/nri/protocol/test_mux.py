@@ -1,7 +1,5 @@
 """The frames of the trunk, as Go sends them and as Go can receive them."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The protocol and the service on recorded bytes of containerd: what they decode, ask dra-plugin and answer."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_nri import wire

@@ -1,7 +1,5 @@
 """The order in which a runtime may call, and what the parts of a Synchronize add up to."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_nri.containers import Pod, VgpuContainer

@@ -1,7 +1,5 @@
 """Frames and both ends of a ttrpc connection."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

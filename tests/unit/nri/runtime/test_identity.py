@@ -1,7 +1,5 @@
 """In a pod, nri-plugin serves only the runtime that runs that pod. All timers are the shipped ones."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

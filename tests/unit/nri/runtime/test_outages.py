@@ -1,7 +1,5 @@
 """nri-plugin is back within a second of its peer, after an outage of any length. All timers are the shipped ones."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A connection to the runtime ends, for each possible reason, and the next one begins."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """The next instance of nri-plugin goes on with the connection to the runtime, however the one before it ends."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

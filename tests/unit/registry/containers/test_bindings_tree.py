@@ -1,7 +1,5 @@
 """The cached bindings equal those on disk, also when the clock of the file system stands still for a while."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """The index of bindings, over trees that change as dra-plugin changes them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

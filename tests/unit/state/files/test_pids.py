@@ -1,7 +1,5 @@
 """The PID list as the enforcement library reads it."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """claim.json and binding.json can be read back, and damaged files are rejected."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from dataclasses import replace

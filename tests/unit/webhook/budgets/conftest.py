@@ -1,7 +1,5 @@
 """A namespace with a GPU budget."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.webhook.bench import Bench

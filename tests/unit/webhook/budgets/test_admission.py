@@ -1,7 +1,5 @@
 """`BudgetValidator` with real claims, GPU sizes and Leases. `test_validator` covers races between replicas."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.webhook.bench import Bench

@@ -1,7 +1,5 @@
 """A burst beyond a budget stays in its controller while enough pods are ahead of it, if that controller is known to retry."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

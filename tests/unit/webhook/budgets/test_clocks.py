@@ -1,7 +1,5 @@
 """Reservations last equally long for all replicas, whatever their clocks say."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

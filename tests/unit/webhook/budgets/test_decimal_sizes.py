@@ -1,7 +1,5 @@
 """A budget that is not a whole number of MiB holds the shares whose written sizes add up to it."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.budgets import MEMORY_LABEL, Amount, GpuBudget

@@ -1,7 +1,5 @@
 """What a budget is charged for MIG instances that are created on demand, and for the device `admin`."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.budgets import Amount, claim_amount

@@ -1,7 +1,5 @@
 """No pod takes room with which two workloads would each hold what the other needs. The budget is 100 GiB."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Random pods and two replicas with late watches: the allocations never exceed the budget, and every pod runs."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Claims of pods with a scheduling gate are charged at their allocation. `test_gate_races` has random sequences."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.extension import config_entry

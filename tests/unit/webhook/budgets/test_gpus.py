@@ -1,7 +1,5 @@
 """How much a claim takes that does not say it, by the GPUs of the cluster."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 from typing import Any
 

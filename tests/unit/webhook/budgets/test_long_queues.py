@@ -1,7 +1,5 @@
 """Behind a long queue a decision uses the watches, which can be late. `test_gate_races` has random sequences."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_daemon import waiting

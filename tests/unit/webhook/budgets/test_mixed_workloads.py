@@ -3,8 +3,6 @@
 `VGPU_BUDGET_SEEDS=100` runs more random mixes.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from collections.abc import Iterator

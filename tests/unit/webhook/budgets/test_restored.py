@@ -1,7 +1,5 @@
 """Generated claims that return from a backup without their owner."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.messages import Mentions

@@ -1,7 +1,5 @@
 """A claim that is rejected after the budget has admitted it, for example by a ResourceQuota, returns under a new name."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The message for a claim that exceeds the budget."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.budgets import Amount, GpuBudget

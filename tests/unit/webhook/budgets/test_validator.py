@@ -1,7 +1,5 @@
 """Two instances of the webhook and one budget: whatever happens in which order, the claims never exceed it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """The Secret and the webhook configurations stay bounded in size and in write rate, even if their writers disagree."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from collections.abc import Callable

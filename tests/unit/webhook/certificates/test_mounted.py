@@ -1,7 +1,5 @@
 """A certificate that the operator provides in a directory."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial

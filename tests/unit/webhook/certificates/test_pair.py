@@ -1,7 +1,5 @@
 """A certificate with its key: which ones are good, and those that the webhook makes itself."""
 
-from __future__ import annotations
-
 import ssl
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

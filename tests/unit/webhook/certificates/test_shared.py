@@ -1,7 +1,5 @@
 """Replicas generate, share and renew one certificate (`SharedCertificate`), and the API server can always verify it."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import ssl

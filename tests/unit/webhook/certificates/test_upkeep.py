@@ -1,7 +1,5 @@
 """Which certificate the server shows while its files change."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path

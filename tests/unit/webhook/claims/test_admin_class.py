@@ -1,7 +1,5 @@
 """The validators' rules for the device class gpu-admin."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.extension import config_entry

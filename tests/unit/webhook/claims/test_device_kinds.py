@@ -1,7 +1,5 @@
 """Requests for shares or whole GPUs where the GPUs are published only in the other kind."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.budgets import Amount

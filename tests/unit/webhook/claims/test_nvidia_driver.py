@@ -1,7 +1,5 @@
 """Claims that were written for NVIDIA's DRA driver, with the alias classes of components/nvidia-device-classes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What `kubectl apply` reports about a request for MIG instances that are created on demand."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.dynamic_mig import dynamic_node

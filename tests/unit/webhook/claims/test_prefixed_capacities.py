@@ -1,7 +1,5 @@
 """A request may prefix a capacity with the driver's name only since Kubernetes 1.38."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.messages import Mentions

@@ -1,7 +1,5 @@
 """Without DRAConsumableCapacity, a request for a share gets a warning that it takes a whole GPU."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.messages import Mentions

@@ -1,7 +1,5 @@
 """`ClaimValidator` rejects invalid claims and templates, and those that no GPU of the cluster can satisfy."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.webhook.bare import claim_validator

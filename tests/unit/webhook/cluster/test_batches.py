@@ -1,7 +1,5 @@
 """`Batches` with waiters that come and go. The tests of budgets and quotas cover its decisions."""
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 from collections.abc import Sequence

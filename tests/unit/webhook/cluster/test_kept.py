@@ -1,7 +1,5 @@
 """Cached claims share their equal parts, and keep all values."""
 
-from __future__ import annotations
-
 import json
 import weakref
 

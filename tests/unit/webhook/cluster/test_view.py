@@ -1,7 +1,5 @@
 """When `ClusterView` is ready, and what it caches."""
 
-from __future__ import annotations
-
 import asyncio
 
 from vgpu_testkit.webhook.bench import Bench

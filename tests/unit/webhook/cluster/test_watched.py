@@ -1,7 +1,5 @@
 """`WatchCache` follows the API server through changes, expired watches and outages."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.cluster.watched import WatchCache

@@ -1,7 +1,5 @@
 """The fixtures that several modules of this folder use."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """The API server asks about the pods that the webhook would change, and about no others."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The claim for one container: memory percentages, MIG devices, and the forms that avoid a scheduler's defects."""
 
-from __future__ import annotations
-
 from datetime import date
 
 import pytest

@@ -1,7 +1,5 @@
 """`LegacyConverter` creates the templates that a mutated pod references. `test_pod_changes` covers the patch."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """An init container uses the claim of a container that never runs beside it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 Source of the values: HAMi 2.10 pkg/device/nvidia/device.go; vgpu-manager pkg/webhook/pod/mutate and pkg/device/allocator.
 """
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Converted pods that another webhook or one of Kubernetes' admission plugins has changed."""
 
-from __future__ import annotations
-
 import json
 from copy import deepcopy
 from functools import partial

@@ -1,7 +1,5 @@
 """manager.nvidia.com/max-memory in a container's limits becomes its claim's annotation, and no other container gets it."""
 
-from __future__ import annotations
-
 from datetime import date
 
 import pytest

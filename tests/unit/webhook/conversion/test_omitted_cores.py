@@ -1,7 +1,5 @@
 """The claim of a container without cores is marked, so that dra-plugin gives it no compute limit."""
 
-from __future__ import annotations
-
 from datetime import date
 
 import pytest

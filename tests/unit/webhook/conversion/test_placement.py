@@ -1,7 +1,5 @@
 """The values of legacy annotations that constrain the choice of GPUs."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.documents import JsonObject

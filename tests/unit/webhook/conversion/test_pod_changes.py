@@ -1,7 +1,5 @@
 """Pods that ask by the names of vgpu-manager or HAMi, and the claims that they get instead."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import date
 from typing import Any

@@ -1,7 +1,5 @@
 """A manifest with old names that is applied to the pod that it has become."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

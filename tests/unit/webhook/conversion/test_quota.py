@@ -1,7 +1,5 @@
 """ResourceQuotas on legacy resource names limit converted pods."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

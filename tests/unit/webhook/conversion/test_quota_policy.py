@@ -1,7 +1,5 @@
 """The rules by which ResourceQuotas count converted pods. `test_quota` tests them through admission."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.pods.quota_scopes import is_in_scope

@@ -1,7 +1,5 @@
 """Under a ResourceQuota, a generated claim must be one that its pod's annotation records."""
 
-from __future__ import annotations
-
 import json
 from datetime import date
 

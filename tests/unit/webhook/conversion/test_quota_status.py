@@ -1,7 +1,5 @@
 """ResourceQuotas on legacy resource names show the usage of converted pods."""
 
-from __future__ import annotations
-
 from structlog.testing import capture_logs
 
 from vgpu_testkit.messages import Mentions

@@ -1,7 +1,5 @@
 """A converted pod that is created again, perhaps without its template, and the manifest that is applied over it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A pod with more than two converted claims lists those first that are most likely to fail, and has no topology preference."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_state.errors import MalformedInput

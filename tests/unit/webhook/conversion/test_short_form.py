@@ -1,7 +1,5 @@
 """manager.nvidia.com/memory, cores and count in a container's limits become a claim."""
 
-from __future__ import annotations
-
 from datetime import date
 from typing import Any
 

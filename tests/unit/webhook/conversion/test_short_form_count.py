@@ -1,7 +1,5 @@
 """nvidia.com/gpu beside manager.nvidia.com/memory is the number of shares, and converted pods tolerate the GPU taint."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import date
 

@@ -1,7 +1,5 @@
 """The limits in each file of recipes/short-form become one share, without a warning."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import date
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`TemplateStore` deletes only its own templates, and only those that no pod can need."""
 
-from __future__ import annotations
-
 import pytest
 from structlog.testing import capture_logs
 

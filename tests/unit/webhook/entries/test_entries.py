@@ -1,7 +1,5 @@
 """`WebhookEntries` maintains the CA bundle and the secret paths in our webhook configurations."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 

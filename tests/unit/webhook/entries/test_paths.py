@@ -1,7 +1,5 @@
 """Where the API server asks: at which paths, and when they are replaced."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What becomes of `caBundle` in our webhook configurations."""
 
-from __future__ import annotations
-
 import base64
 from datetime import UTC, datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """A cluster with a replica of the webhook that writes node hints."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.webhook.hints import Site

@@ -1,7 +1,5 @@
 """The hint that admission adds to the status update which names a pod's claims."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A replica forwards a review to the leader, which is a real server on a port of its own."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 from dataclasses import replace

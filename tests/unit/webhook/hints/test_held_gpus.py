@@ -1,7 +1,5 @@
 """Node hints beside DeviceTaintRules, such as those by which preemption holds GPUs, and under GKE's name for the scheduler."""
 
-from __future__ import annotations
-
 import pytest
 from structlog.testing import capture_logs
 

@@ -1,7 +1,5 @@
 """When hints are written, moved and withdrawn, and which replica does so."""
 
-from __future__ import annotations
-
 from unittest.mock import create_autospec
 
 import pytest

@@ -1,7 +1,5 @@
 """Which pods get a hint, and for which node. The tests act as the scheduler; tests/cluster has the real one."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_dra.settings import PublishSettings

@@ -1,7 +1,5 @@
 """Hints leave room for the waiting pods that have none."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.kubectl.scheduling import share

@@ -1,7 +1,5 @@
 """Hints for pods with PersistentVolumeClaims, and for those of a PodGroup."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.webhook.hints import NO_GPU, ON_A, VOLUME

@@ -1,7 +1,5 @@
 """`ClaimGrouping` turns a request for several GPUs into alternatives, and the validators treat the claim as it was written."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """`PodSteering` gives GPU pods the label and the preferences of their node policy."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import Any
 

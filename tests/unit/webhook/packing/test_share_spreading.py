@@ -1,7 +1,5 @@
 """`ShareSpreading` turns a request for shares into levels, and everything else treats the claim as it was written."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

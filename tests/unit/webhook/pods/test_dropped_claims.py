@@ -1,7 +1,5 @@
 """Pods from which another mutating webhook has removed claims. `managedFields` still lists what their author sent."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.messages import Mentions

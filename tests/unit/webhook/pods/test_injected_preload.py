@@ -1,7 +1,5 @@
 """Pods into which an APM injector has mounted its own /etc/ld.so.preload."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.messages import Mentions

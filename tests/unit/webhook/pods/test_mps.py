@@ -1,7 +1,5 @@
 """A process connects to one MPS daemon, so a container's GPUs must all belong to it."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_kube.cel.matching import class_selector

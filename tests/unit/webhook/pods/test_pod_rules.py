@@ -3,8 +3,6 @@
 P1 to P11 and C2 to C4 are the rules of vgpu-manager's webhook. Some of them hold here on nodes without NRI only.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import islice
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A workload gets a warning if several of its pods would need the same share."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.messages import Mentions

@@ -1,7 +1,5 @@
 """`PodValidator` validates new pods and new reservations against the cluster's objects. `test_pod_rules` pins the messages."""
 
-from __future__ import annotations
-
 import pytest
 
 from vgpu_testkit.webhook.bench import Bench

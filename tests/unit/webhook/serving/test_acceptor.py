@@ -1,7 +1,5 @@
 """Who is answered first when many ask."""
 
-from __future__ import annotations
-
 import asyncio
 
 from vgpu_daemon import run

@@ -1,7 +1,5 @@
 """The socket on which the API server asks."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """What the API server is answered, also when a rule fails, a client sends nonsense, or the process is to end."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

@@ -1,7 +1,5 @@
 """A process that runs kernels until it is killed. `sample_checks` starts it as a module."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

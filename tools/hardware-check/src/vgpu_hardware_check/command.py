@@ -1,7 +1,5 @@
 """Runs the hardware check. This process never calls the driver, so it always reacts to signals and writes the report."""
 
-from __future__ import annotations
-
 import signal
 import sys
 import tempfile

@@ -4,8 +4,6 @@ The built-in library is preloaded, as in a container. Its copy has relative path
 in that directory. `limited_probe` loads an external library, and redirects its paths.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Iterator, Mapping

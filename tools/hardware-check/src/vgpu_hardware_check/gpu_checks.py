@@ -1,7 +1,5 @@
 """The checks that need no limit: inventory, shares, health, CUDA, utilization, the driver's files and the library's hooks."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

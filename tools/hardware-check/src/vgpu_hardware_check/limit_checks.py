@@ -1,7 +1,5 @@
 """The checks of an enforcement library on the GPU: the self-test's trials of a share, a resize and a loan."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace

@@ -6,8 +6,6 @@ It runs in a directory from `container_root`. An external library is loaded, not
 dra-plugin's validation.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

@@ -1,7 +1,5 @@
 """Finds this machine's driver and the GPU to check, with the readers that the services use."""
 
-from __future__ import annotations
-
 import os
 import platform
 from dataclasses import dataclass

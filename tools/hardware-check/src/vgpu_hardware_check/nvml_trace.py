@@ -4,8 +4,6 @@ nvidia-ml-py has no hook for either, so this module wraps its function lookup an
 is traced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

@@ -5,8 +5,6 @@ It never compares NVML's PIDs with the probe's, because they may be those of ano
 In a container, NVML may hide all other processes. A new job then shows only by its usage between the test programs.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

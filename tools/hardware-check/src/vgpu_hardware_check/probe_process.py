@@ -1,7 +1,5 @@
 """Runs the self-test's probe on one GPU, in a process group that is killed when the check finishes."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal

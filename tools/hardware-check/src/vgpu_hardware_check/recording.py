@@ -1,7 +1,5 @@
 """Records a GPU as a model for the simulator: see `vgpu_simulator.node.gpu_models`. It reads no identifier of the board."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any

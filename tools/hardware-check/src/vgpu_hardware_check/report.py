@@ -1,7 +1,5 @@
 """Collects the results of a run, prints them, and writes the report. Neither output has an identifier or a user's path."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

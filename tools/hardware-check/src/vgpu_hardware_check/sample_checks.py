@@ -1,7 +1,5 @@
 """The check of NVML's samples of two busy processes, which have no enforcement library."""
 
-from __future__ import annotations
-
 import time
 
 import pynvml

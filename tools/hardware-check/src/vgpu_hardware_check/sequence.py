@@ -1,7 +1,5 @@
 """The order of the checks that use the driver, and when to stop. This runs in the worker process, and only sends messages."""
 
-from __future__ import annotations
-
 import tempfile
 import traceback
 from collections.abc import Iterable, Iterator

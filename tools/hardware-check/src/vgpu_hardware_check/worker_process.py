@@ -3,8 +3,6 @@
 The child leads a session, so that the processes which it starts can be found and killed with it.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal

@@ -3,8 +3,6 @@
 Only the parser is imported until the arguments are valid, so that `--help` and usage errors are fast.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

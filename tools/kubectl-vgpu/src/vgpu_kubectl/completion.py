@@ -6,8 +6,6 @@ candidate. The last line disables the shell's completion of file names.
 Source: kubernetes pkg/cmd/plugin/plugin_completion.go; cobra, ShellCompDirectiveNoFileComp.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice

@@ -1,7 +1,5 @@
 """Runs a parsed command on the cluster or on this node, and prints its answer. Each function returns the exit code."""
 
-from __future__ import annotations
-
 import argparse
 import re
 import sys

@@ -1,7 +1,5 @@
 """The commands and options, for `--help` and for the completion in shells."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable
 

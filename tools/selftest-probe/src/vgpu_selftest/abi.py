@@ -3,8 +3,6 @@
 Source: cuda.h. Its macros map some functions to symbols such as `_v2`; the plain symbols take 32-bit sizes, or fewer arguments.
 """
 
-from __future__ import annotations
-
 from ctypes import POINTER, Structure, c_char_p, c_float, c_int, c_size_t, c_ubyte, c_uint, c_uint64, c_void_p
 from typing import Any
 

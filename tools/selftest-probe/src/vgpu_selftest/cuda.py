@@ -1,7 +1,5 @@
 """The CUDA calls of the self-test's basic steps, found by dlsym."""
 
-from __future__ import annotations
-
 from vgpu_selftest.libcuda import Libcuda, OpenDevice
 from vgpu_state.files.selftest_trials import Lookup
 

@@ -1,7 +1,5 @@
 """The self-test's kernel, `spin(unsigned *result, unsigned rounds)`. The driver compiles its PTX for any GPU from Maxwell on."""
 
-from __future__ import annotations
-
 NAME = "spin"
 # Each round depends on the previous one, so the duration is proportional to `rounds`. All threads store the same value.
 PTX = """\

@@ -1,7 +1,5 @@
 """Finds and calls the functions of libcuda, in each way that programs do. Every call can raise CudaFailed."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Calls the functions of NVML."""
 
-from __future__ import annotations
-
 from ctypes import CDLL
 
 from vgpu_selftest.libcuda import CudaFailed

@@ -1,7 +1,5 @@
 """The probe's entry point, which runs the allocations. It only reports their results; `kubectl vgpu selftest` evaluates them."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -1,7 +1,5 @@
 """Counts the GPUs that a container can reach through device nodes, CUDA and NVML. Counting initializes the driver's libraries."""
 
-from __future__ import annotations
-
 import os
 from ctypes import byref, c_uint, c_void_p
 from pathlib import Path

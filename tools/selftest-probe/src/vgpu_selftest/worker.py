@@ -1,7 +1,5 @@
 """One CUDA process of the self-test's basic steps."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache, partial
 

@@ -1,7 +1,5 @@
 """Watches what restricts a waiting pod's zone: its volumes, and the other pods of its namespace."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Set
 

@@ -1,7 +1,5 @@
 """Removes holds that no controller will continue."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import structlog

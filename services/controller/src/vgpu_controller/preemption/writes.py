@@ -1,7 +1,5 @@
 """The requests with which preemption changes the cluster. components/preemption/admission.yaml allows only these."""
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 from contextlib import suppress

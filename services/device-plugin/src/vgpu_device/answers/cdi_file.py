@@ -5,8 +5,6 @@ So the file of the GPUs has all GPUs and MIG devices, by UUID and by index, rega
 Source: k8s-device-plugin, internal/cdi; CDI specification.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

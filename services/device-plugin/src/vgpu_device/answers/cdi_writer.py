@@ -1,7 +1,5 @@
 """Writes the CDI files that define our devices. A container with a device that no file defines does not start."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 

@@ -4,8 +4,6 @@ The response depends only on the request, the settings and the files of the node
 Source: k8s-device-plugin, internal/plugin/server.go.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The node's files for GPU containers, as a value: those of the driver, and of related technologies such as GDS."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Finds the files of this node that containers with a GPU get."""
 
-from __future__ import annotations
-
 import glob
 from collections.abc import Iterable
 from dataclasses import replace

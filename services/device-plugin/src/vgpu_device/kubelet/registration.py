@@ -1,7 +1,5 @@
 """Registers a resource and the socket that serves it with kubelet."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from grpclib.client import Channel, UnaryUnaryMethod

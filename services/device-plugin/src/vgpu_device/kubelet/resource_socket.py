@@ -8,8 +8,6 @@ During an update, two instances serve the same resources. kubelet 1.36 and older
 instance exits, kubelet also disconnects from the new one, which then registers again at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from pathlib import Path

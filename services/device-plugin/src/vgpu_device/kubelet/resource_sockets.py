@@ -1,7 +1,5 @@
 """Keeps one socket for each advertised resource, and removes it when the resource is no longer advertised."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress

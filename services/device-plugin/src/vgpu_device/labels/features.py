@@ -3,8 +3,6 @@
 Source: k8s-device-plugin, internal/lm.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ Source: PCI Local Bus Specification 3.0, 6.7, for the list of capabilities; k8s-
 NVIDIA's virtual GPUs have.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Writes the node's labels through the API server. The API client doubles the memory usage of the process."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from vgpu_device.labels.features import is_ours

@@ -1,7 +1,5 @@
 """Keeps the node's labels up to date, in a file for node-feature-discovery or in another `Target`."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import threading

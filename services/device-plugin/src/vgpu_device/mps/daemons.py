@@ -3,8 +3,6 @@
 The daemons run in a container of their own (`vgpu_mps.app`). They do not notice when device-plugin is restarted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 from pathlib import Path

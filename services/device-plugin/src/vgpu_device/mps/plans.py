@@ -4,8 +4,6 @@ device-plugin plans the daemons, and the container `mps` runs them. The plans pa
 are read in one process only.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from vgpu_device.resources.values import Resource

@@ -4,8 +4,6 @@ There are 12870 groups of 8 among 16 GPUs. Each extends a smaller group by a GPU
 and its sum needs one addition. This takes about 10 ms, and much less if the GPUs are connected uniformly.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Decides which devices kubelet should choose for a container. An empty preference leaves the choice to kubelet."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 

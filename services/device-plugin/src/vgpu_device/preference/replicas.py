@@ -1,7 +1,5 @@
 """Chooses among devices of which several are on one unit: replicas of one device, or MIG devices of one GPU."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Hashable, Mapping
 

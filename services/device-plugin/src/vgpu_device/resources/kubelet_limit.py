@@ -3,8 +3,6 @@
 Source: kubelet, pkg/kubelet/cm/devicemanager/plugin/v1beta1/client.go, which dials with grpc-go's default receive limit.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 
 from vgpu_device.resources.values import Device, Resource

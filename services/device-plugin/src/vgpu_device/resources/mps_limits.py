@@ -1,7 +1,5 @@
 """Which resources CUDA's Multi-Process Service can share, and among how many containers."""
 
-from __future__ import annotations
-
 from vgpu_device.resources.values import Device, Resource
 
 # The clients that one GPU can have, by its compute capability. Source: man nvidia-cuda-mps-control.

@@ -4,8 +4,6 @@ A problem withholds only the devices that it affects. All others are advertised.
 Source: k8s-device-plugin, internal/rm/device_map.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Container, Sequence

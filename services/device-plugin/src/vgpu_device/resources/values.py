@@ -1,7 +1,5 @@
 """A resource and its devices, as they are advertised to kubelet."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cached_property
 

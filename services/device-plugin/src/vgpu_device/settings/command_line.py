@@ -1,7 +1,5 @@
 """Separates NVIDIA's flags on the command line from this process's own options."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

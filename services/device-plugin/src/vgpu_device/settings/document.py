@@ -3,8 +3,6 @@
 The file is YAML, which includes JSON. NVIDIA's plugin reads only the first document of a file, and ignores the case of a key.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import yaml

@@ -4,8 +4,6 @@ Source: k8s-device-plugin, cmd/nvidia-device-plugin/main.go for the flags, and a
 cmd/config-manager/main.go for the flags of named configurations.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

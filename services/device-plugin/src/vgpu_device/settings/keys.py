@@ -6,8 +6,6 @@ but logs a warning.
 Source: k8s-device-plugin, api/config/v1.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from difflib import get_close_matches

@@ -3,8 +3,6 @@
 Source: k8s-device-plugin, api/config/v1/config.go for the precedence, cmd/nvidia-device-plugin/main.go for the checks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath

@@ -5,8 +5,6 @@ replaces the file with a link, and people edit it in place. So the file's status
 when its status has changed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from pathlib import Path

@@ -3,8 +3,6 @@
 Source: k8s-device-plugin, api/config/v1/replicas.go, resources.go and sharing.go.
 """
 
-from __future__ import annotations
-
 import re
 
 from vgpu_device.settings.document import Value

@@ -3,8 +3,6 @@
 Source: k8s-device-plugin, api/config/v1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -3,8 +3,6 @@
 Source: sigs.k8s.io/yaml 1.6, which converts to JSON what go.yaml.in/yaml/v2 (decode.go, resolve.go) has read.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterator

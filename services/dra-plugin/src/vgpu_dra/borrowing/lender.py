@@ -1,7 +1,5 @@
 """Decides when the loans of the node's GPUs are updated, and stops the borrowers whose memory a running program needs."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Measures a GPU, and writes the limits of its borrowers. The limits files are the only record of a loan."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field

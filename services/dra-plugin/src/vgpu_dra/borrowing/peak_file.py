@@ -1,7 +1,5 @@
 """Stores the peaks of the GPUs' reservations, so that released shares stay unlent across a restart or a reboot."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vgpu_daemon.saved_file import SavedFile

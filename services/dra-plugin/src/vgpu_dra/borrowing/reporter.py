@@ -1,7 +1,5 @@
 """Tells the pods of borrowers, the log and the metrics what has happened to their loans."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import structlog

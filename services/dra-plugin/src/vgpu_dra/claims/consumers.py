@@ -3,8 +3,6 @@
 `vgpu_kube.pods.claims` reads from a pod's specification which of its containers use the claim.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from functools import partial

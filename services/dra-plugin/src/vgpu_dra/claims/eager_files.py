@@ -1,7 +1,5 @@
 """Computes the limits of an eager claim's partitions, which are created at Prepare, and restores their files."""
 
-from __future__ import annotations
-
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import NodeFacts
 from vgpu_dra.partitions.policy import eager

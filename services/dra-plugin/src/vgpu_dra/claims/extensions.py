@@ -3,8 +3,6 @@
 The record is written before the limits that are derived from it, so `apply` can complete a change that a crash interrupted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Looks up what Prepare needs: the ResourceClaim, and whether the claim will be lazy or eager."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 

@@ -1,7 +1,5 @@
 """Reads allocated ResourceClaims and Pods from a directory of manifests: for the demo, tests, and debugging on a node."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 On the node, a terminated pod is indistinguishable from one that is about to restart, so the claim's status.reservedFor decides.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

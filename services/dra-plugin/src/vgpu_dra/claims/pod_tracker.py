@@ -4,8 +4,6 @@ After a forced deletion, the scheduler can allocate a claim again while kubelet 
 the old devices. NRI's hooks reject its containers, and a poll finds those that started without the hooks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A claim is reserved because a container has outlived its pod, or because it is p
 allocated. The warnings come from the code that finds these states.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Collection, Iterable

@@ -1,7 +1,5 @@
 """Background work: empties the trash, restores the files, devices and kernel limits of claims, and releases orphans."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Hashable
 

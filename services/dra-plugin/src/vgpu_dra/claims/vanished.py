@@ -6,8 +6,6 @@ claim does not exist. Nothing is removed while the API server is unavailable or 
 Claims that kubelet still lists are not queried, so an idle node does not send one request per claim.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Executes and rolls back a planned Prepare. This module defines the order in which a claim's files and devices change."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 

@@ -4,8 +4,6 @@ A preStop hook cannot do this. The GPU Operator stops the container toolkit toge
 the runtime handler `nvidia` and restarts containerd. That breaks a running exec, and a new one needs the handler.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import structlog

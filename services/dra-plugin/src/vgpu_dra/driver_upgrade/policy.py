@@ -5,8 +5,6 @@ select it. Then it unloads the driver, unless the loaded one already has the des
 Source: NVIDIA/k8s-driver-manager v0.12.0, cmd/driver-manager/main.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 

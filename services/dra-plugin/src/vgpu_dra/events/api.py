@@ -1,7 +1,5 @@
 """Writes Kubernetes Events to the API server."""
 
-from __future__ import annotations
-
 from urllib.parse import quote
 
 from vgpu_dra.events.documents import CreateEvent, RaiseCount

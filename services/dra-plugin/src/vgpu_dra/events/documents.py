@@ -4,8 +4,6 @@ They are written as core/v1, not as events.k8s.io/v1. Only core/v1 has `count` a
 kubectl sorts by them, and kubelet's Events have them too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Deduplicates and rate-limits Events, so that a thousand crash-looping pods do not overload the API server. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass, field
 from datetime import datetime

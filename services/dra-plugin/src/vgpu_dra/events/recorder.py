@@ -1,7 +1,5 @@
 """Writes Kubernetes Events in the background. To record one never blocks and never fails; lost Events are counted."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

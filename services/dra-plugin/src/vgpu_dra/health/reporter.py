@@ -1,7 +1,5 @@
 """Reports changes of GPU health as Events on the Node, and triggers the publication of taints."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from vgpu_dra.events.documents import Reason, Severity

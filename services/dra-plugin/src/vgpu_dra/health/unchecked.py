@@ -4,8 +4,6 @@ No GPU error is noticed and no GPU is tainted. The file with the health of the G
 the gate on.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

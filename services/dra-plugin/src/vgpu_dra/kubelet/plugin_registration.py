@@ -1,7 +1,5 @@
 """The gRPC service by which kubelet registers this driver: its name, its socket, and the versions that it serves."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 import structlog

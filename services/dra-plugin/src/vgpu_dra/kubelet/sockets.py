@@ -3,8 +3,6 @@
 A removed socket is recreated, because kubelet does not report that it has lost a driver.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Collection, Sequence

@@ -5,8 +5,6 @@ in the image's cuda/compat. Its calls would be split between two drivers. So the
 empty library that depends on libcuda.so.1: dlsym() searches the dependencies of a handle.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vgpu_dra.library import elf, node_file

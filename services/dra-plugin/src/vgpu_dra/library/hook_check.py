@@ -4,8 +4,6 @@ The library replaces an answer of cuGetProcAddress only if it is the exported fu
 other pointers, or with a new version of a function, would silently leave programs without limits.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

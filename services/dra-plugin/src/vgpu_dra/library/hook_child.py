@@ -6,8 +6,6 @@ It prints one line: the number of answers of cuGetProcAddress that it compared, 
 driver opens no device, and its kernel modules can be unloaded meanwhile.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

@@ -1,7 +1,5 @@
 """Validates the built-in library against each driver that the node has while dra-plugin runs. No claim waits for it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

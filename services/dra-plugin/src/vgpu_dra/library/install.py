@@ -1,7 +1,5 @@
 """Installs the external library's three files on a node. It replaces none unless all are valid."""
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import os

@@ -4,8 +4,6 @@ The front has no code. It depends on the built-in library, and then on the drive
 finds the hooks first, also musl, RTLD_DEEPBIND and dlmopen. This module does not write it.
 """
 
-from __future__ import annotations
-
 import mmap
 import posixpath
 from collections.abc import Sequence

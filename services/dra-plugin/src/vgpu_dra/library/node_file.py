@@ -1,7 +1,5 @@
 """Writes a file of an enforcement library below the manager directory, where containers mount it."""
 
-from __future__ import annotations
-
 import os
 import stat
 import threading

@@ -1,7 +1,5 @@
 """Validates the external library by running it: in a child process, it must enforce a memory limit that we wrote."""
 
-from __future__ import annotations
-
 import os
 import platform
 import re

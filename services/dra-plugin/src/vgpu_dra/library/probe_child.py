@@ -8,8 +8,6 @@ It prints the GPU's total memory, then the result of allocating each BYTES. The 
 Source of the calls and paths: vgpu-manager, library/src/loader.c and cuda_hook.c.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

@@ -1,7 +1,5 @@
 """Caches the probe's verdict on the installed library, because every Prepare and every new container needs it."""
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Polls the GPUs that have or accept shares for what others have left on them, and reports it. It changes nothing on a GPU."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

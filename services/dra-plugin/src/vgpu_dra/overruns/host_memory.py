@@ -4,8 +4,6 @@ It is not stored: each process measures it before its first ResourceSlices. A pr
 share, because a tenant could then take capacity from all others. Our MPS daemons run in a pod too.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Container

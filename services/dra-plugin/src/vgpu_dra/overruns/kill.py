@@ -4,8 +4,6 @@ Source: Documentation/admin-guide/cgroup-v2.rst, "cgroup.kill". The kernel sends
 it, also to those that fork meanwhile. No PID is involved, so none can be reused.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 

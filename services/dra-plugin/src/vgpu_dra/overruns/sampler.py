@@ -7,8 +7,6 @@ NVML lists a process that has exited until its last descriptor closes, as when i
 container. Source: NVIDIA's open kernel modules 595, gpuGetProcWithObject.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 

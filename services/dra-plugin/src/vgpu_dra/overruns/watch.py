@@ -1,7 +1,5 @@
 """Polls the GPUs that have shares, reports overruns, and stops offenders if that is enabled."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ A lazy share has a binding for each container. For an eager claim, a whole GPU o
 were given a GPU count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Confirms a container's grants with kubelet's PodResources API before the container gets its partition."""
 
-from __future__ import annotations
-
 import structlog
 
 from vgpu_dra.metrics import Metrics

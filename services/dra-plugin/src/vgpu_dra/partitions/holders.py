@@ -1,7 +1,5 @@
 """Records which container holds which partition, both on disk and in the ledger, and checks whether it is still alive."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 

@@ -1,7 +1,5 @@
 """Checks the files of the external library on this node. A container that cannot use one of them would run without limits."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path, PurePath

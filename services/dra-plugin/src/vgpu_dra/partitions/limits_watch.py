@@ -1,7 +1,5 @@
 """Polls whether this node can enforce the limits of shares, so that a repair takes effect without restarting dra-plugin."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -1,7 +1,5 @@
 """What Prepare and EnsurePartition need to know of this node: its boot, GPUs, driver files and the enforcement library."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -3,8 +3,6 @@
 They run in worker threads. Each claim has one operation at a time.
 """
 
-from __future__ import annotations
-
 import platform
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 kubelet may be unavailable or slow, so only `has_plugin_gpu` raises.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

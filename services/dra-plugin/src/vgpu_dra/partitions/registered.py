@@ -5,8 +5,6 @@ The file is written in the background, so that no registration waits for the dis
 ends the processes. A disk fault is logged, and fails no call.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ The register UUID identifies the partition, and the kernel identifies the caller
 as they are for a start that NRI reports.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

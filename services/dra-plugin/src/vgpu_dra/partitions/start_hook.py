@@ -8,8 +8,6 @@ The hook is mounted directly below the root, under a name with the container's I
 it, because the runtime chooses that ID at random when it creates the container.
 """
 
-from __future__ import annotations
-
 import struct
 from dataclasses import replace
 

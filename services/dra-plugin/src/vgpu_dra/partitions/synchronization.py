@@ -4,8 +4,6 @@ Starts that were missed while nri-plugin was unavailable are recorded. Other dif
 A container that cannot be compared counts neither as correct nor as wrong, and is compared again when the GPUs change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import replace

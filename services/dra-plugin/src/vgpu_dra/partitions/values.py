@@ -1,7 +1,5 @@
 """Arguments and results of the operations on partitions."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from vgpu_dra.partitions.policy.create_check import ContainerFacts

@@ -7,8 +7,6 @@ containerd 1.7 sends one message of at most 16 MiB, and stops responding if the 
 Source: containerd/nri, recalcObjsPerSyncMsg in pkg/adaptation/plugin.go (0.7 to 0.12), and pkg/net/multiplex/mux.go (0.6).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

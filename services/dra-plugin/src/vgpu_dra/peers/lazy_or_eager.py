@@ -3,8 +3,6 @@
 On a node that requires NRI (--require-nri), no claim is eager: it is rejected, and kubelet retries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from vgpu_dra.peers.nri_lease import NriLease

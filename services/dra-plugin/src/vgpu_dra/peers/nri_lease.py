@@ -1,7 +1,5 @@
 """Tracks whether nri-plugin is available: connected to the runtime, synchronized with dra-plugin, and seen in the last 5 s."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The gRPC service vgpu.partitions.v1, which nri-plugin calls for each container. It decodes, decides nothing, and encodes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """The gRPC service vgpu.registrations.v1, through which registry reports the processes of containers."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from vgpu_daemon.workers import Lane

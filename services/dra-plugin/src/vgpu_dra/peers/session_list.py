@@ -1,7 +1,5 @@
 """Reassembles the list of live containers, which nri-plugin splits over several calls if it is long."""
 
-from __future__ import annotations
-
 from vgpu_proto import partitions
 from vgpu_state.errors import NotReady
 

@@ -3,8 +3,6 @@
 Containers of lazy claims cannot start until it reconnects.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 

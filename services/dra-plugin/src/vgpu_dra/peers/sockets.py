@@ -1,7 +1,5 @@
 """The Unix sockets that nri-plugin and registry connect to. Each is in a directory that no workload mounts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vgpu_daemon.grpc.connection import PeerLimits

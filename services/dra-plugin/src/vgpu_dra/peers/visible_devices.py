@@ -3,8 +3,6 @@
 A device plugin passes its GPUs in that variable, and a pod can override it. So only kubelet knows whether there was a request.
 """
 
-from __future__ import annotations
-
 from vgpu_dra.events.documents import Reason, Severity
 from vgpu_dra.events.recorder import Recorder
 from vgpu_dra.partitions.pod_resources_client import PodResourcesClient

@@ -1,7 +1,5 @@
 """Validates the messages of nri-plugin, registry and kubelet and converts them to values, and converts values to responses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

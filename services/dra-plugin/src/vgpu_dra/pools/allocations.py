@@ -1,7 +1,5 @@
 """Reads which devices of this node the scheduler can see, and which it has allocated. kubelet reports a claim only at Prepare."""
 
-from __future__ import annotations
-
 import random
 from contextlib import aclosing
 

@@ -7,8 +7,6 @@ The list can miss a claim that tolerates the taint, or whose pod takes over a mi
 meanwhile, Prepare rejects it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace

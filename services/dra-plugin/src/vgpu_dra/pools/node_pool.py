@@ -1,7 +1,5 @@
 """Puts the configuration of the node's pool into effect, for Prepare first and then for the ResourceSlices."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What a named configuration of dra-plugin contains, and when its ratios apply to a GPU. Pure."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Loads the pool configuration that a standby would use after its takeover, without saving or publishing it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reads what `policy` needs from inside dra-plugin's container, which has the host's /proc and no capabilities."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from functools import cached_property

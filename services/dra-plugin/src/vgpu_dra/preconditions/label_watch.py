@@ -1,7 +1,5 @@
 """Restores the SELinux labels when the host is relabeled. Until then, a tenant's new processes do not load the library."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Keeps the files that tenants mount usable under SELinux: labels them, and tests those that cannot be labeled."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import subprocess

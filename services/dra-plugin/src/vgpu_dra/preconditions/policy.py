@@ -8,8 +8,6 @@ Debian 13's selinux-policy-default 2.20250213 is stricter than container-selinux
 * spc_t may not become container_t to try a file. So every label but container_file_t:s0 counts as unusable.
 """
 
-from __future__ import annotations
-
 import errno
 import re
 from collections.abc import Sequence

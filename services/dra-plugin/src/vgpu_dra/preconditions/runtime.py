@@ -9,8 +9,6 @@ If nri-plugin is unavailable at the creation, containerd fails the start, and wi
 fails the creation instead, which kubelet retries for every pod.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@
 It reports by its exit status, because with the new label it may not be allowed to write to its parent.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import mmap

@@ -3,8 +3,6 @@
 Few programs are affected, so the node keeps its shares. The built-in library finds the ID under which it is listed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

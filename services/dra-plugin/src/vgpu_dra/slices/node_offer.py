@@ -3,8 +3,6 @@
 Shares are tainted while the node cannot enforce their limits.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace

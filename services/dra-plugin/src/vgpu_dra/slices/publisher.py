@@ -4,8 +4,6 @@ Nothing is published before the GPUs are known. Nothing is deleted when the loop
 grace period.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

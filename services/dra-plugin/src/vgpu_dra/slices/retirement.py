@@ -5,8 +5,6 @@ polled until they are released. The ResourceSlices are the only stored state: af
 placements in them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Detects which ResourceSlice fields the API server stores, and caches the result."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

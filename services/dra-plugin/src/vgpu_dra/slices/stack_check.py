@@ -1,7 +1,5 @@
 """Reads the sources that show other GPU stacks: the Node, other drivers' ResourceSlices and kubelet. `NodeDevices` decides."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 

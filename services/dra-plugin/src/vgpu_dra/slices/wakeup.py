@@ -7,8 +7,6 @@ after that moment, so this module then annotates one of the node's slices. tests
 Source: kubernetes pkg/scheduler/framework/plugins/dynamicresources/dra_manager.go, GatherAllocatedState.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 

@@ -1,7 +1,5 @@
 """Whether the pods that wait for this node's GPUs could start now. The startup taint stays until then. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from vgpu_dra.slices.policy.devices import PublishedDevices

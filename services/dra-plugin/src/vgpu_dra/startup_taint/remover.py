@@ -1,7 +1,5 @@
 """Removes the startup taint from this node once the node can serve, and reports why it cannot. Never adds the taint."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Iterator

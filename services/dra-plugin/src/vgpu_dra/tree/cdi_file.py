@@ -5,8 +5,6 @@ edits of a share, from `partitions.policy.share_edits`. The driver's files and h
 same ones. The runtime then applies them once to a container that has any of the devices.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import PurePath
 

@@ -4,8 +4,6 @@ The ledger is loaded from disk at startup. After that, this process is the only 
 each write. Several threads use the ledger at once.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping

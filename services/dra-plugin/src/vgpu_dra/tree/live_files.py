@@ -3,8 +3,6 @@
 A part of `ClaimsTree`, under the same locks. A rename would not reach these containers, so everything is changed in place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

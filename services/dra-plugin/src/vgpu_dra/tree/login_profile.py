@@ -1,7 +1,5 @@
 """Writes the shell script that gives a login the variables of its container's share. A part of `ClaimsTree`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from vgpu_gpus.edits import DRIVER_ENV

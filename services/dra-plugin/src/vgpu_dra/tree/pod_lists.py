@@ -4,8 +4,6 @@ A part of `ClaimsTree`, under the same locks. The list is not in the claim's rec
 and survives a rollback.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ dra-plugin creates the sockets, because it is the tree's only writer. It does no
 to registry. dra-plugin keeps them open too, so that the kernel keeps queueing clients while registry is unavailable.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from contextlib import suppress

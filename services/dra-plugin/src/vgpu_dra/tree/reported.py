@@ -3,8 +3,6 @@
 A state is a file in `reported/`, named after the Event's reason and its subject. A disk fault loses the file, and fails no call.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import PurePosixPath

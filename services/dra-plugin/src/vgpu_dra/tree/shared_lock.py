@@ -1,7 +1,5 @@
 """A lock for threads that many readers can hold at once. The writer does not queue, so a stuck reader blocks no other."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ New claims go into the shared specs. A claim that has a spec of its own, from an
 change in one step, and the runtime rejects a device that both or neither define.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Mapping

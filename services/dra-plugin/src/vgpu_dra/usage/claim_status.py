@@ -7,8 +7,6 @@ order than Go does.
 Source: k8s.io/api, resource/v1/generated.proto, for the field numbers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Reads the usage document from the monitor's Unix socket. The monitor is less trusted than dra-plugin, and optional."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vgpu_daemon.http import client

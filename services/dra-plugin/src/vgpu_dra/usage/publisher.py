@@ -1,7 +1,5 @@
 """Polls the monitor, and writes the claims' usage when `policy.pacing` says so. It takes no lock that Prepare needs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import Executor, ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Constructs the lender of the node's GPU memory."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

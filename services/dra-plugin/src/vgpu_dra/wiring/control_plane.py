@@ -3,8 +3,6 @@
 Only with `--claims-from=api`. With a directory of claims no API server is needed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Constructs the cached inventory of the GPUs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from vgpu_dra.config import Config

@@ -1,7 +1,5 @@
 """Constructs the health check of the GPUs."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

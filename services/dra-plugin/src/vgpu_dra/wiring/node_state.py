@@ -1,7 +1,5 @@
 """Assembles the claims and partitions of this node: one ledger, one tree on disk, and the operations on both."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from functools import partial

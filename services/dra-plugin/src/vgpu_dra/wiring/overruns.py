@@ -1,7 +1,5 @@
 """Constructs the checks for memory overruns and for foreign state."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Constructs what dra-plugin serves to nri-plugin and registry."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Coroutine

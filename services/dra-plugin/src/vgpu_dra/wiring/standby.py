@@ -8,8 +8,6 @@ fault, and writes nothing to find them:
   enforcement library, for example, would stall every update.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Iterable

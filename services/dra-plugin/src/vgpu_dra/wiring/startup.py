@@ -1,7 +1,5 @@
 """What dra-plugin does before it serves: it checks its directories, and recovers the claims that its predecessor left on disk."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Computes the limits and the usage of each container that has a GPU or a part of one."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Compares the kernel's GPU memory limit of a container with the limit that it should have."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 

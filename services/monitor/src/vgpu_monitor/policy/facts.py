@@ -1,7 +1,5 @@
 """The values that the sources return. None stands for a source that could not be read."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

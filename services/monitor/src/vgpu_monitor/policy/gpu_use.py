@@ -1,7 +1,5 @@
 """Computes the allocation, usage and health of each GPU."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The history of a node's containers: which parts are remembered, and for how long."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The format of `history.json`. It has only durations, so it does not depend on any clock."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import asdict

@@ -4,8 +4,6 @@ kubelet reports a container's claim, not its requests. So containers that share 
 with all of them. Their usage is correct.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace

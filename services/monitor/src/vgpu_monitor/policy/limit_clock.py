@@ -4,8 +4,6 @@ These counters start at 0 in each process and ignore resizes. A saved value can 
 scraped. Prometheus would take that for a reset, and count the whole value again.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from vgpu_state.usage import ContainerUsage, DeviceUsage, is_at_compute_limit, is_at_memory_limit

@@ -4,8 +4,6 @@ They are recognized by their GPU's compute mode, EXCLUSIVE_PROCESS. That covers 
 NVIDIA's device plugin. Source: NVIDIA's Multi-Process Service guide, "Limitations".
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -7,8 +7,6 @@ By calculation, a service with ten requests of 20 ms an hour then has no sample 
 in 82 % at one. The driver keeps only 72 samples, so a long --usage-poll can miss bursts.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from vgpu_state.usage import CONTENDED_IDLE_S, DeviceUsage, is_at_compute_limit, is_at_memory_limit

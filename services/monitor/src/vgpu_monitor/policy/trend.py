@@ -1,7 +1,5 @@
 """The mean usage of each GPU in each of the last 60 minutes."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from dataclasses import replace

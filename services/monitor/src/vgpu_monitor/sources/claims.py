@@ -1,7 +1,5 @@
 """Reads which claims there are, and which containers hold them, from the `claims/` tree. Reads again only what has changed."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator
 
 import structlog

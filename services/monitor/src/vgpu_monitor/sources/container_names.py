@@ -1,7 +1,5 @@
 """Finds the names of containers by their runtime ids. kubelet has a link to the log of each container, with all its names."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Reads the GPU memory limit and usage that the kernel has for each container, from the cgroup controller dmem."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Reads what the GPUs and the processes on them use, and which containers these processes are in."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from vgpu_daemon.kernel.cgroup import ContainerCgroup

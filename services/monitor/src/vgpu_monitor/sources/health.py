@@ -1,7 +1,5 @@
 """Reads the GPUs' health from the service that allocates them, so that it agrees with what the scheduler sees."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 

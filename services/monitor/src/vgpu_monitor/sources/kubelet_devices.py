@@ -1,7 +1,5 @@
 """Reads from kubelet which devices each container has, without disturbing another project's device plugin."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Mapping

@@ -6,8 +6,6 @@ it. A terminated container has an empty file: `.stopped` or `.removed` until dra
 until the container is removed.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress

@@ -5,8 +5,6 @@ grant, and it reports each stop and removal only once. The ledger outlives a ses
 dra-plugin's bindings, not the ledger, determine which container holds a partition.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Remembers whether a session is with the runtime that runs this node's pods, which is the one that lists our own pod."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The error that closes a whole connection to the runtime."""
 
-from __future__ import annotations
-
 from vgpu_state.errors import VgpuError
 
 

@@ -6,8 +6,6 @@ message may span several frames, and a frame may hold several messages. So paylo
 Source: containerd/nri pkg/net/multiplex.
 """
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass
 

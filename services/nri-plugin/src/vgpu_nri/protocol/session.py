@@ -4,8 +4,6 @@ The answer to RegisterPlugin changes no state, because the runtime may call Conf
 send its list of containers, Synchronize, in several parts. They are collected until the last one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 from typing import Final

@@ -3,8 +3,6 @@
 All runtimes have the same default socket, also Docker's containerd, and the last one to start replaces it.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

@@ -4,8 +4,6 @@ Another process may have the same socket open, to continue when this one exits. 
 call. So arriving bytes are read with MSG_PEEK, and only `settle` consumes them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import select
 import socket

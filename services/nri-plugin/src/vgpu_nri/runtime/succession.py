@@ -8,8 +8,6 @@ a new one. So the handover also survives a crash. An instance that replaces a ki
 connection from the supervisor process (`vgpu_daemon.keeper`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Connects the socket of the runtime with the two ttrpc connections that it carries. Does not know what the calls mean."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Coroutine

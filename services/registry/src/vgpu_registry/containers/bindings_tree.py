@@ -4,8 +4,6 @@ A change shows in the mtime of a directory: in claims/ when a claim is added or 
 is, in a partition's directory when its binding.json is replaced. The methods block, and only one thread at a time may call them.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 

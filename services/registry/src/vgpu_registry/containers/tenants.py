@@ -4,8 +4,6 @@ A tenant is the pod of a lazy partition, whose containers share their limits. Fo
 one pod. The names are only a hint for lookups: a partition's binding file names its holder.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from vgpu_registry.policy import PartitionRef

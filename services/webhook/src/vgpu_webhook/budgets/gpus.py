@@ -1,7 +1,5 @@
 """Looks up the sizes of the devices that claims have or can get, in the cache of the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from vgpu_kube.budgets import Amount

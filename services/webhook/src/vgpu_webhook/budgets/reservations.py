@@ -3,8 +3,6 @@
 A claim that the budget admits and a later check rejects holds its room until its reservation expires.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any

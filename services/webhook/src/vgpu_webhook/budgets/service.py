@@ -1,7 +1,5 @@
 """Assembles the parts that enforce GPU budgets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import Any

@@ -6,8 +6,6 @@ which succeeds only if they have not changed since. The next decision therefore 
 With the watches, a decision has two requests in a row: the concurrent reads, and the write.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass, replace

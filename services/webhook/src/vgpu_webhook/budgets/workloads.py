@@ -4,8 +4,6 @@ A claim names its pod, but not that pod's controller, and only unscheduled pods 
 while it waits. It lists a namespace's pods if it has missed one, as after a restart.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
 from contextlib import aclosing

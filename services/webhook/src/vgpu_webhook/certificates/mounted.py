@@ -1,7 +1,5 @@
 """Reads the certificate from a folder, such as a mounted Secret. The webhook does not renew it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from datetime import datetime

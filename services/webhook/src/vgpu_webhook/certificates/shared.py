@@ -1,7 +1,5 @@
 """The generated certificate, which all replicas share through one Secret. Any replica may renew it."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Callable, Coroutine

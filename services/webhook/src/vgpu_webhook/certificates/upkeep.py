@@ -1,7 +1,5 @@
 """Ensures that the server always presents a valid certificate that the API server trusts."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

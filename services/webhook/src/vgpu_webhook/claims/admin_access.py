@@ -6,8 +6,6 @@ has no counters.
 Source: kubernetes/kubernetes#140729
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from vgpu_kube import fields

@@ -3,8 +3,6 @@
 `deploy/kustomize/base/requests.yaml` has the same rules for the device classes that we install, and needs no webhook.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from vgpu_kube import fields, share_size

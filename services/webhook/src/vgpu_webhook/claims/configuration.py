@@ -1,7 +1,5 @@
 """Validates a claim's opaque configuration for our driver, by the same rules as dra-plugin. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import chain
 

@@ -1,7 +1,5 @@
 """Validates the requests of extensions and of claims for the hotplug device. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import chain
 

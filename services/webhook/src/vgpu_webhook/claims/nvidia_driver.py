@@ -5,8 +5,6 @@ It sees claims and templates as `vgpu_kube.requests.nvidia` has translated them.
 Source: dra-driver-nvidia-gpu cmd/gpu-kubelet-plugin/deviceinfo.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

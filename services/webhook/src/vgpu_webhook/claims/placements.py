@@ -1,7 +1,5 @@
 """Validates a request for MIG instances that are created on demand. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence

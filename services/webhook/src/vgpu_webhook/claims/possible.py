@@ -1,7 +1,5 @@
 """Finds the requests that no GPU of the cluster can ever serve, and the nearest request that one could. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

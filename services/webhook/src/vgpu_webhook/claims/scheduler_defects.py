@@ -1,7 +1,5 @@
 """What a defect of the cluster's scheduler would do to a claim. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from itertools import chain
 

@@ -3,8 +3,6 @@
 Templates stay as they are. They then equal their manifests, and remain valid after a return to NVIDIA's driver.
 """
 
-from __future__ import annotations
-
 from vgpu_kube.requests import spreading, topology
 from vgpu_webhook.admission import AdmissionResponse, Document, Review
 from vgpu_webhook.claims.admin_access import can_redirect, redirected, requests_all_gpus

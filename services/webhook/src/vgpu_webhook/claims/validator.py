@@ -1,7 +1,5 @@
 """Rejects a new ResourceClaim or ResourceClaimTemplate that a node would reject, or that no GPU can ever serve."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import chain

@@ -1,7 +1,5 @@
 """Remembers the UIDs of recently deleted objects, to tell them from objects that have not been stored yet."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Warns about a request that reserves more than the capacity that it names. Claims, pods and workloads use this. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vgpu_kube.pods import short_form

@@ -1,7 +1,5 @@
 """Ends a Kubernetes controller's backoff for one object. Any change of the object does that, so this changes an annotation."""
 
-from __future__ import annotations
-
 from vgpu_kube.budgets import RETRY_ANNOTATION
 from vgpu_kube.connection import KubeApi
 

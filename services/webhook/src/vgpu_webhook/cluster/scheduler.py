@@ -1,7 +1,5 @@
 """Which defects the cluster's scheduler has. No API reports its version, so the API server's version stands in."""
 
-from __future__ import annotations
-
 import asyncio
 
 import structlog

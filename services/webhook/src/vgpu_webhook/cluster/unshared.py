@@ -1,7 +1,5 @@
 """Recognizes a cluster whose Kubernetes allocates a whole GPU to each share. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from vgpu_kube.requests.asked import Kind

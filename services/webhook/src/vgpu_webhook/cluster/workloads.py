@@ -1,7 +1,5 @@
 """The pod that a workload controller will create. Pure."""
 
-from __future__ import annotations
-
 from vgpu_kube.documents import JsonObject
 from vgpu_webhook.admission import AdmissionResponse, Document
 

@@ -1,7 +1,5 @@
 """Limits the rate of updates to an object that another client may revert. It does not know what is written."""
 
-from __future__ import annotations
-
 import time
 
 import structlog

@@ -1,7 +1,5 @@
 """Converts a pod's GPU resources to claims: the legacy names of vgpu-manager and HAMi, or the short form."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 This is not done at admission: a pod can be restored before the webhook, and its template usually follows the pod.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Each day has its own template, so a ResourceQuota on their number must allow three for each distinct request.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Reconciles our entries in the cluster's webhook configurations, also after `kubectl apply` has reset them."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import secrets

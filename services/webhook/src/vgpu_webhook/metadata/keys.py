@@ -1,7 +1,5 @@
 """Which keys of annotations and labels are ours, where each is read, and which key a misspelt one means. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from difflib import SequenceMatcher

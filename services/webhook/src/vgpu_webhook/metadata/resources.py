@@ -1,7 +1,5 @@
 """Warns about resources in a container's limits that look like requests for our GPUs, but that nothing will serve. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from itertools import islice
 

@@ -1,7 +1,5 @@
 """Warns about our annotations, labels and resources if they are misspelt or have no effect. It never rejects an object."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from itertools import chain, islice

@@ -3,8 +3,6 @@
 Templates stay as they are, because Kueue reads them and cannot count alternatives.
 """
 
-from __future__ import annotations
-
 from vgpu_kube import fields
 from vgpu_kube.budgets import owning_pod
 from vgpu_kube.cluster.kept import has_extension

@@ -1,7 +1,5 @@
 """Steers GPU pods to nodes by their node policy. It never rejects a pod."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import islice
 

@@ -4,8 +4,6 @@ Which alternative a request gets, and which other pods have the claim, is known 
 scheduler, which reports the error in an Event of the pod and retries later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import chain, islice

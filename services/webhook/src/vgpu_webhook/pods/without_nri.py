@@ -1,7 +1,5 @@
 """Finds out whether a pod can be scheduled to a node that prepares claims without NRI, which has more restrictions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import chain
 

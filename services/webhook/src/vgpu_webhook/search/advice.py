@@ -1,7 +1,5 @@
 """Decides which requests are within the search limit, and finds a form of the others that is. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import lru_cache

@@ -12,8 +12,6 @@ benchmarks/mig_search.py compares the count with the scheduler's CPU time.
 Source: k8s.io/dynamic-resource-allocation v0.36.2 and v0.37.2, structured/internal: `allocateOne`.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Sequence

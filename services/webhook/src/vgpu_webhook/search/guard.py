@@ -5,8 +5,6 @@ ResourceClaims that are created after their pod, slow selectors, DeviceTaintRule
 dynamic node that was removed counts until the webhook restarts, because an autoscaler may restore it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

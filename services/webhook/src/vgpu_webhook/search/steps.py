@@ -1,7 +1,5 @@
 """The requests of a pod in the order of the scheduler's search, and the devices of a node that each can get. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal

@@ -3,8 +3,6 @@
 A client is identified by its address. Each waiting client gets one turn per round, however many requests it sends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Opens the TCP socket for admission requests. It outlives a killed process, so the next one serves the waiting connections."""
 
-from __future__ import annotations
-
 import socket
 
 from vgpu_daemon.keeper import DescriptorStore

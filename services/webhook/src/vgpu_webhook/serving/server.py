@@ -3,8 +3,6 @@
 If a handler fails or hangs, the response is an HTTP error. The API server then applies the entry's `failurePolicy`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

@@ -4,8 +4,6 @@ grpclib writes the headers, the message and the trailers of a call separately. E
 event loop and its HTTP/2 parser for a few bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -3,8 +3,6 @@
 h2 keeps them to recognize late frames. Its default of 65,536 takes up to 13 MiB at each end of a long-lived connection.
 """
 
-from __future__ import annotations
-
 from h2.connection import H2Connection
 
 _MAX_REMEMBERED = 1024

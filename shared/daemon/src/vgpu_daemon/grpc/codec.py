@@ -1,7 +1,5 @@
 """Decodes protobuf and betterproto messages for grpclib."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from grpclib.const import Status

@@ -1,7 +1,5 @@
 """One connection to the gRPC server: checks who the client is, and what it sends."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import struct

@@ -1,7 +1,5 @@
 """The gRPC call that is being served: which process calls, and which operation the call belongs to."""
 
-from __future__ import annotations
-
 import secrets
 from contextvars import ContextVar
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 betterproto does not check types: a peer that sends a field with another wire type fills a string field with a number or bytes.
 """
 
-from __future__ import annotations
-
 from vgpu_state.errors import MalformedInput
 
 

@@ -1,7 +1,5 @@
 """Turns our domain errors into gRPC statuses, and back in the process that called."""
 
-from __future__ import annotations
-
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 

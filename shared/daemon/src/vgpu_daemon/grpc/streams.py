@@ -3,8 +3,6 @@
 Uses private names of grpclib 0.4.9, as `server` does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """Requests a page from another service of this node, on its Unix socket. It uses h11, which the server has imported already."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -4,8 +4,6 @@ h11 implements the protocol. A complete server such as aiohttp's would need less
 endpoint, and importing aiohttp took a third of their startup time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Container
 from dataclasses import dataclass, replace

@@ -10,8 +10,6 @@ The probes run on the event loop of the process on purpose: they fail when the l
 a process run: the active one, and a standby that waits for its lock. The active one owns the plain name of the unix socket.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json

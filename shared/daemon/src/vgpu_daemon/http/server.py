@@ -1,7 +1,5 @@
 """Serves read-only HTTP pages. A page is a function that builds the response for each request."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import socket

@@ -1,7 +1,5 @@
 """A clock for durations that must not depend on the wall clock: it never jumps, and keeps running during suspend."""
 
-from __future__ import annotations
-
 import time
 
 

@@ -4,8 +4,6 @@ Knows cgroup v1, v2 and hybrid nodes, kubelet's cgroupfs and systemd drivers, an
 kernel shows inside a cgroup namespace.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ us. So the walk opens one directory at a time, relative to the last: a path may 
 have more levels than Python's stack or the limit of open files allows.
 """
 
-from __future__ import annotations
-
 import enum
 import errno
 import os

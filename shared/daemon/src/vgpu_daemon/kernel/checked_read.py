@@ -1,7 +1,5 @@
 """Reads a kernel file for a check that passes when the file is absent, so a transient error must not count as absence."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 

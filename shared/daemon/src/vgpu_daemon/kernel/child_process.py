@@ -4,8 +4,6 @@ That is so in a container under crun and AppArmor 4. There `subprocess.run` fail
 it forever. So the program inherits a timer, and the kernel terminates it.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

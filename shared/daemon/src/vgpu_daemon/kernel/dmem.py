@@ -5,8 +5,6 @@ Each file has one line per region: its name and a number of bytes. NVIDIA's driv
 Source: Linux, kernel/cgroup/dmem.c; NVIDIA's open kernel modules 615, memacct.c.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ The container keeps the old directory. If the host makes a new one in its place,
 and this process does not see what others write. Only a restart of the container mounts the new one.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 from collections.abc import Callable, Iterable, Sequence

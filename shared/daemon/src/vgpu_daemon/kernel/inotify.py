@@ -3,8 +3,6 @@
 Source of the numbers: include/uapi/linux/inotify.h.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os

@@ -1,7 +1,5 @@
 """This process's interpreter, kernel attributes and exit. The supervisor uses it, so it imports no asyncio and no library."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

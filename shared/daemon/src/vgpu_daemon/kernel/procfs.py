@@ -1,7 +1,5 @@
 """Reads /proc and the cgroup file systems: which container a process is in, which processes a container has."""
 
-from __future__ import annotations
-
 import errno
 import glob
 import os

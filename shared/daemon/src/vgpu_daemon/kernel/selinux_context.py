@@ -1,7 +1,5 @@
 """SELinux labels as values, and which of them all containers may use. Pure."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

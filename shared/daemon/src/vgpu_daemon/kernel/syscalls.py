@@ -6,8 +6,6 @@ takes the same route through libc. The library's probe imports this module, so i
 Source of the numbers: linux/memfd.h, linux/fcntl.h, asm-generic/unistd.h.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import os

@@ -4,8 +4,6 @@ Opening a device node can do harm by itself: opening and closing /dev/watchdog m
 first through an O_PATH descriptor, which does not open it. The same file is then opened through that descriptor.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

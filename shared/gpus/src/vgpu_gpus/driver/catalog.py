@@ -3,8 +3,6 @@
 Source: nvidia-container-toolkit, pkg/nvcdi and internal/discover. tests/nvidia compares the result with nvidia-ctk's.
 """
 
-from __future__ import annotations
-
 import platform
 import re
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Finds the driver's libraries, programs, ICD files and firmware, and the paths at which a container gets them."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Iterator

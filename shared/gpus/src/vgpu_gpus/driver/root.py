@@ -3,8 +3,6 @@
 Source: nvidia-container-toolkit, pkg/lookup.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import platform

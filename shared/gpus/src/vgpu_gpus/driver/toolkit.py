@@ -3,8 +3,6 @@
 Source: nvidia-container-toolkit, internal/discover/hooks.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache

@@ -11,8 +11,6 @@ persistence mode, that happens whenever the last process leaves the GPU. An oper
 **Errors with at most `CLEAN_POLLS` health checks between them are one incident.** Their order does not affect the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 

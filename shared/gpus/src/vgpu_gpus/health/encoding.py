@@ -9,8 +9,6 @@ A stored file may lack driver_load, migs, needs_reset, excused_action, recoverie
 these has a default here.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

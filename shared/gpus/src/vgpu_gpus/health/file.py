@@ -1,7 +1,5 @@
 """The file that persists GPU health across restarts and power failures. Each service has its own."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from pathlib import Path

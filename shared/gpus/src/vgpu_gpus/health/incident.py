@@ -5,8 +5,6 @@ One fault can show as several XIDs, an ECC event, a higher error count and a rec
 After XID 94, a contained error, newer drivers may still request a reset, because the GPU has less memory until then.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from vgpu_gpus.readings import NO_RECOVERY

@@ -7,8 +7,6 @@ Only the active instance receives events, so an XID can be missed during a resta
 still finds a requested recovery action or new ECC errors.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress

@@ -4,8 +4,6 @@ Both processes receive an event, unless its GPU has MIG instances and this proce
 two equal events, one from each side at about the same time, are one. The first to arrive counts.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import replace
 

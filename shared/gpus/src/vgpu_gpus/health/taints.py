@@ -3,8 +3,6 @@
 Source of the keys xid, gpu-lost and unmonitored: vgpu-manager pkg/kubeletplugin/driver.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum

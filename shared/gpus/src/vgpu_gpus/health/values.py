@@ -1,7 +1,5 @@
 """The health of a GPU, a MIG device and the node, with the resulting taints, conditions and messages. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum

@@ -9,8 +9,6 @@ The program exits with 0 even if it did not understand a command. Only its outpu
 Source: the program of the drivers 535.261.03 and 550.163.01; its manual page.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

@@ -4,8 +4,6 @@ The directory itself is the root of the client's mount, so a client cannot repla
 Source of the file names: nvidia-cuda-mps-control of the drivers 535.261.03 and 550.163.01.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -4,8 +4,6 @@ The pod sees every process of the host, and clients control the files in the pip
 what no client can forge: it is in this container's cgroup, and its environment names the daemon's log directory.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -1,7 +1,5 @@
 """Reads the record that the MPS pod keeps of each control daemon."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import structlog

@@ -4,8 +4,6 @@ Setting it needs root with CAP_SYS_ADMIN, the same as `nvidia-smi --compute-mode
 Source: nvml.h, nvmlDeviceSetComputeMode.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """Waits for NVML's events on a thread of its own: NVML has no file descriptor to poll, and a wait may hang forever."""
 
-from __future__ import annotations
-
 import ctypes
 import threading
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Reads which other GPUs a GPU is joined to by an NVLink fabric over several nodes, as in GB200 NVL72."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable
 from ctypes import byref

@@ -1,7 +1,5 @@
 """Reads from NVML what changes on one GPU: its health, its memory, and the processes that use it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -3,8 +3,6 @@
 It runs many times a second, so it queries nothing else.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads the MIG devices of one GPU from NVML. Nothing here makes or removes MIG devices."""
 
-from __future__ import annotations
-
 import glob
 import math
 from collections import Counter

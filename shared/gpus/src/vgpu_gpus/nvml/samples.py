@@ -1,7 +1,5 @@
 """Reads NVML's utilization samples of processes, with whichever call the GPU supports."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ NVML enumerates GPUs only when a session is opened, and a process has only one s
 lose the events of all others. So a child process searches, and the service reopens its session only if the child finds more GPUs.
 """
 
-from __future__ import annotations
-
 import ctypes
 import subprocess
 import sys

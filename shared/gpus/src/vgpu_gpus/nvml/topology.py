@@ -1,7 +1,5 @@
 """Reads from NVML how the GPUs are connected."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace

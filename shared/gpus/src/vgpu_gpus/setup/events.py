@@ -4,8 +4,6 @@ The driver sends the events of a GPU with MIG instances only to privileged proce
 Source: open-gpu-kernel-modules, src/nvidia/src/kernel/gpu/gpu_rmapi.c, _gpuFilterSubDeviceEventInfo.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from vgpu_gpus.readings import Event, EventKind

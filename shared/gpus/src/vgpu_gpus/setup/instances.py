@@ -4,8 +4,6 @@ Every function raises NVMLError. Handles are pynvml's opaque pointers.
 Source: nvml.h, Multi Instance GPU Management.
 """
 
-from __future__ import annotations
-
 import ctypes
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ A walk over the instances takes about ten NVML calls for each, and seconds on a 
 Source: open-gpu-kernel-modules, kernel-open/nvidia/nv-caps.c.
 """
 
-from __future__ import annotations
-
 import stat
 from dataclasses import dataclass
 from pathlib import Path

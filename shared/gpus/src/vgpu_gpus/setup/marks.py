@@ -6,8 +6,6 @@ mode as long as the directory exists, and the driver creates a new directory for
 Source: Linux, fs/proc/generic.c, proc_notify_change; open-gpu-kernel-modules, kernel-open/nvidia/nv-caps.c.
 """
 
-from __future__ import annotations
-
 import stat
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The places on a GPU in MIG mode at which an instance can be created."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,7 +1,5 @@
 """gpu-setup's NVML session, and the handles of the GPUs in it. It stays open, because events arrive only in an open session."""
 
-from __future__ import annotations
-
 import threading
 from collections import defaultdict
 from collections.abc import Collection, Iterator

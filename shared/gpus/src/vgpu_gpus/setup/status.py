@@ -1,7 +1,5 @@
 """The content of gpu-setup's status file. Values only. Times are milliseconds since boot."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from vgpu_gpus.inventory import Gpu, MigDevice

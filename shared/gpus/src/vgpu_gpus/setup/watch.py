@@ -1,7 +1,5 @@
 """The cached inventory on a node with gpu-setup, where MIG instances change between two polls of NVML."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace

@@ -4,8 +4,6 @@ The selectors of the legacy annotations match any part of a name, so that `L4` s
 their UUIDs. This one matches whole words, and can be evaluated without the CEL library.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 The CEL library is loaded on first use, and may be missing. The selectors that this project writes do not need it.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections import defaultdict

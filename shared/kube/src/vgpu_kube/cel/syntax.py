@@ -5,8 +5,6 @@ The CEL library exposes its tree only as a serialized message, without a descrip
 Source: cel-spec, proto/cel/expr/{checked,syntax}.proto.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass

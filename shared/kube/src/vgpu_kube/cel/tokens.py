@@ -5,8 +5,6 @@ The syntax tree cannot be printed again, and exists only for selectors that the 
 Source: cel-spec, doc/langdef.md, "Lexis".
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

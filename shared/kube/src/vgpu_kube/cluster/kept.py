@@ -4,8 +4,6 @@ Objects can have much more, such as 256 KiB of annotations, or configuration for
 mostly equal, so they share their equal parts. Never modify a cached object.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import sys

@@ -1,7 +1,5 @@
 """Finds the version in which the API server has a resource that not every cluster has."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

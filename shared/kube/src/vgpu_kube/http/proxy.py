@@ -5,8 +5,6 @@ knows no CIDR ranges, and prefers the lower-case names.
 Source: golang.org/x/net/http/httpproxy; k8s.io/apimachinery pkg/util/net, NewProxierWithNoProxyCIDR.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import suppress

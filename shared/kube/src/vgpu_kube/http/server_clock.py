@@ -1,7 +1,5 @@
 """The API server's clock, on which clients with different clocks agree."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime

@@ -1,7 +1,5 @@
 """The devices of a container, as kubelet lists them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Source: kubelet pkg/kubelet/apis/podresources/server_v1.go.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from google.protobuf.message import DecodeError

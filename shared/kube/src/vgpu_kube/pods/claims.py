@@ -3,8 +3,6 @@
 Source: core/v1, Pod.spec.resourceClaims, Pod.status.resourceClaimStatuses and Pod.status.extendedResourceClaimStatus.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

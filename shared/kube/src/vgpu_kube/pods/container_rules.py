@@ -3,8 +3,6 @@
 dra-plugin checks each container before it is created, and without NRI each pod. The webhook checks each new pod.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import posixpath
 from collections.abc import Callable, Collection, Iterator

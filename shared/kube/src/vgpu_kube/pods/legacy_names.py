@@ -3,8 +3,6 @@
 Source: vgpu-manager pkg/util/consts.go; HAMi charts/hami/values.yaml.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -5,8 +5,6 @@ The API server updates `metadata.managedFields` before admission, so it lists ne
 Source: k8s.io/apiserver pkg/endpoints/handlers/create.go
 """
 
-from __future__ import annotations
-
 from vgpu_kube.documents import Document, JsonObject
 
 

@@ -3,8 +3,6 @@
 Source: kubernetes pkg/quota/v1/evaluator/core/pods.go.
 """
 
-from __future__ import annotations
-
 from vgpu_kube import fields
 from vgpu_kube.documents import Document, JsonObject
 from vgpu_kube.scheduling.nodes import PREFERRED, REQUIRED

@@ -1,7 +1,5 @@
 """The names that Kubernetes defines for ResourceClaims: their API paths, and the annotations of those it generates. Pure."""
 
-from __future__ import annotations
-
 from urllib.parse import quote
 
 ENTRY_ANNOTATION = "resource.kubernetes.io/pod-claim-name"

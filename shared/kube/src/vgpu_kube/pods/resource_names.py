@@ -1,7 +1,5 @@
 """Finds the resource of the short form that a misspelt name means. It does not know which resources a cluster has. Pure."""
 
-from __future__ import annotations
-
 import re
 from difflib import get_close_matches
 

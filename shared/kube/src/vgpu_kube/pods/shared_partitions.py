@@ -9,8 +9,6 @@ requests. The containers of a partition must run one at a time, so a claim is re
 Source: vgpu-manager pkg/claimresolve/partitions.go; its special key for a single container holds a slash and is not used.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: core/v1, Container.volumeMounts, Container.volumeDevices, Container.terminationMessagePath and Pod.spec.volumes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from vgpu_kube.documents import JsonObject

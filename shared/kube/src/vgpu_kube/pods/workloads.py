@@ -1,7 +1,5 @@
 """The workload that a pod belongs to, and what a GPU budget knows of its kind. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

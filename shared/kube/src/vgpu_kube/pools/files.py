@@ -1,7 +1,5 @@
 """The files of named configurations: a mounted ConfigMap, and the node's copy of the last valid configuration."""
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import dataclass
 from pathlib import Path

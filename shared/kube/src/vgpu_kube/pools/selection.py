@@ -3,8 +3,6 @@
 Source: k8s-device-plugin, cmd/config-manager/main.go for the order, and its chart's values for the default fallbacks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from enum import StrEnum

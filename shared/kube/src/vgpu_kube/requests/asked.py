@@ -3,8 +3,6 @@
 Source: resource.k8s.io/v1, ResourceClaim.spec.devices.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from decimal import ROUND_CEILING, Decimal

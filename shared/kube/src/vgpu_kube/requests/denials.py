@@ -1,7 +1,5 @@
 """The values behind a denial by the webhook. They reach `kubectl vgpu` as `details.causes` of the API server's Status. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from contextlib import suppress

@@ -8,8 +8,6 @@ Source: kubernetes pkg/apis/resource/validation, validateValidRequestValues, whi
 range; Karpenter 1.14.1, checkCapacity in pkg/scheduling/dynamicresources.
 """
 
-from __future__ import annotations
-
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.requests import spreading

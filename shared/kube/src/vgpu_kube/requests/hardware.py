@@ -3,8 +3,6 @@
 A cluster with 40000 GPUs has few different ones. So equal devices are one object here, without per-GPU attributes such as UUIDs.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections import Counter, defaultdict

@@ -4,8 +4,6 @@ The selectors of the request and of its DeviceClass decide. They are evaluated o
 the result does not depend on which GPUs the cluster has today: a selector for a GPU model may match.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 

@@ -3,8 +3,6 @@
 `kubectl vgpu why` uses it for a pending pod, and the webhook when a claim is created.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from difflib import get_close_matches

@@ -5,8 +5,6 @@ The webhook stores claims translated. Templates stay as written, so code that pr
 Source: dra-driver-nvidia-gpu cmd/gpu-kubelet-plugin/deviceinfo.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """GPUs that a node publishes only as shares or only whole, and what they would be after a switch of its kind. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import lru_cache
 

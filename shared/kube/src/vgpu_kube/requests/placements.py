@@ -3,8 +3,6 @@
 A placement is a MIG instance that dra-plugin would create. Placements overlap, so their number and their sum mean nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import lru_cache
 

@@ -4,8 +4,6 @@ It inspects the syntax tree for the usual comparisons of one attribute or of the
 overlook a reason, but does not invent one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from difflib import get_close_matches
 

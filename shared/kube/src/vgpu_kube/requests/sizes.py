@@ -1,7 +1,5 @@
 """The size of the devices that a request can get, which a budget is charged until the allocation. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import lru_cache, reduce
 

@@ -7,8 +7,6 @@ all GPUs before the second of any. The last alternative is the original request,
 Source: resource.k8s.io/v1, DeviceRequest.firstAvailable and CapacityRequestPolicy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from vgpu_kube.documents import Document

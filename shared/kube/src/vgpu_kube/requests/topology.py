@@ -5,8 +5,6 @@ The last alternative has no constraint, so the claim fits wherever it did before
 Source: resource.k8s.io/v1, DeviceRequest.firstAvailable and DeviceConstraint.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from vgpu_kube.documents import Document

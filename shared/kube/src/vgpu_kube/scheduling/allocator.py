@@ -3,8 +3,6 @@
 Source: k8s.io/dynamic-resource-allocation, structured/internal/incubating/allocator_incubating.go.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: k8s.io/dynamic-resource-allocation, structured/internal/incubating/consumable_capacity.go.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What the allocator needs of a ResourceClaim: its requests and constraints, or the devices that it holds. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple

@@ -9,8 +9,6 @@ Two more cannot be avoided by a claim's form. After a failed PreBind, 1.37 can a
 counters of two drivers that one pod uses.
 """
 
-from __future__ import annotations
-
 import re
 from enum import Enum, auto
 

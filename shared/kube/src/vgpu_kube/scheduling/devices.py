@@ -3,8 +3,6 @@
 Source: k8s.io/dynamic-resource-allocation, structured/internal/incubating/pools_incubating.go and resourceslice/tracker.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence

@@ -3,8 +3,6 @@
 Source: kubernetes, pkg/scheduler/framework/plugins/dynamicresources/extendeddynamicresources.go
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from vgpu_kube import fields

@@ -3,8 +3,6 @@
 Source: k8s.io/api, scheduling/v1beta1 (Kubernetes 1.37) and scheduling/v1alpha2 (1.36).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from vgpu_kube import fields

@@ -7,8 +7,6 @@ A hold has two parts. Both are NoSchedule taints with the key `KEY`:
   the start where rules are missing or not enough.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import datetime

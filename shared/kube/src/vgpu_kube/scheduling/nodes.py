@@ -3,8 +3,6 @@
 Source: Kubernetes' documentation, "Assigning Pods to Nodes" and "Taints and Tolerations".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

@@ -3,8 +3,6 @@
 They let the allocator reject a claim without trying every combination of its small devices.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Source: k8s.io/component-helpers, resource.PodRequests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from decimal import Decimal
 

@@ -3,8 +3,6 @@
 Source: GKE's page "About GKE cluster autoscaling". Its profile `optimize-utilization` renames the scheduler of all pods.
 """
 
-from __future__ import annotations
-
 DEFAULT_SCHEDULER = "default-scheduler"
 KUBE_SCHEDULER_NAMES = (DEFAULT_SCHEDULER, "gke.io/optimize-utilization-scheduler")
 

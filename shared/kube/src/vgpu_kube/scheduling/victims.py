@@ -3,8 +3,6 @@
 Source: kubernetes, pkg/scheduler/framework/plugins/defaultpreemption, `SelectVictimsOnNode`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 

@@ -5,8 +5,6 @@ The `keep_*` functions reduce the objects for a cache. The rules accept both red
 Source: kubernetes, pkg/scheduler/framework/plugins: volumebinding, volumezone and nodevolumelimits.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress

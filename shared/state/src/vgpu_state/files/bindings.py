@@ -4,8 +4,6 @@ The file needs no checksum and no fsync: it is replaced by a rename, and a power
 describes.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

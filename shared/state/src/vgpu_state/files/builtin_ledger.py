@@ -5,8 +5,6 @@ library these numbers, and the compiler checks its structure against them. Runni
 update, so a change needs a new version, and a reader for both.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Collection
 from typing import Final

@@ -4,8 +4,6 @@ A container's loader skips a preloaded library that it cannot load. A library ol
 environment. In both cases the container silently gets the whole GPU.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 

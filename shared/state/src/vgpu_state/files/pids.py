@@ -6,8 +6,6 @@ container's process.
 Source: vgpu-manager, library/src/util.c.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from vgpu_state.errors import MalformedInput

@@ -1,7 +1,5 @@
 """What the self-test probe writes to its log and `kubectl vgpu selftest` reads: one line for each step."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from dataclasses import asdict, dataclass

@@ -6,8 +6,6 @@ locks a byte of the part while it reads, and queries NVML if the part is five se
 Source: vgpu-manager, library/include/hook.h, library/src/cuda_hook.c and pkg/device/manager/watcher.go.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from typing import Final

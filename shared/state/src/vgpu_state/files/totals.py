@@ -4,8 +4,6 @@ The file has one number of bytes for each slot of the limits file: 64 bits, litt
 missing file, means that limit. It is no part of the limits file, because 0.10.0 reports any byte there that it does not know.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 

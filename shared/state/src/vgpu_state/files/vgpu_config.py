@@ -6,8 +6,6 @@ NVML index n.
 Source: vgpu-manager, library/include/hook.h (offsets compiled from it); the simulator's vgpu_config.h states them for C.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ The library of each container writes its own file, so its content may be anythin
 Source: vgpu-manager, library/include/hook.h and pkg/config/vmem.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Collection
 from typing import Final

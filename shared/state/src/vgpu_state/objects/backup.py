@@ -1,7 +1,5 @@
 """The label for generated objects that are of no use without their owner. See docs/operate/backup.md."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -3,8 +3,6 @@
 dra-plugin writes the messages, and `kubectl vgpu` shows them. Each starts with its container, and ends with the remedy.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 

@@ -3,8 +3,6 @@
 docs/dev/state.md describes the format.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping

@@ -4,8 +4,6 @@ Running containers keep the files that they have mounted, so deleting their pods
 as the value of the taint gpu-lost, and in its messages. `kubectl vgpu` recognizes a message by its cause, which must not change.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 PAGE = "docs/operate/gpu-health.md#upgrade-the-nvidia-driver"

@@ -1,7 +1,5 @@
 """An extension: a claim whose share is added to a container of another pod, its target."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

@@ -4,8 +4,6 @@ dra-plugin writes the messages, and `kubectl vgpu` parses them. The two can have
 message's first sentence, and that sentence must not change.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from dataclasses import dataclass

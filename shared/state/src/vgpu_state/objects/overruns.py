@@ -4,8 +4,6 @@ dra-plugin writes the messages, and `kubectl vgpu` parses them. The two can have
 message's first sentence, and that sentence must not change. Amounts are rounded down to whole MiB.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """References to claims and pods."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from vgpu_state.ids import ClaimUid, PodUid

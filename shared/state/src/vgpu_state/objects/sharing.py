@@ -1,7 +1,5 @@
 """Time slices and MPS control daemons as values, and their JSON form in claim.json and in the MPS plans."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass

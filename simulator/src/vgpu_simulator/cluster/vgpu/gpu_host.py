@@ -4,8 +4,6 @@ Everything comes from a fake node's folder (`node.folders`) and is mounted in th
 on changing the GPUs through the folder.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat

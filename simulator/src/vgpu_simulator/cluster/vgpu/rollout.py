@@ -3,8 +3,6 @@
 `make image-archives` builds the images. Nodes get them from their archives, since a test cluster reaches no registry.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

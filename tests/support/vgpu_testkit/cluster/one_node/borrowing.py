@@ -1,7 +1,5 @@
 """A long-lived CUDA process in a Deployment of the used machine, whose GPU memory a test changes step by step."""
 
-from __future__ import annotations
-
 import base64
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Two successive builds of `dist`, made by `make one-node` or assembled from the tests' images."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """Gives the used machine's cluster its images and pods, and installs the driver as docs/operate/one-node.md does."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

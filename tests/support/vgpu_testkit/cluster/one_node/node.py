@@ -1,7 +1,5 @@
 """The used machine as a cluster of one node, and its owner's shell. The node has no route to any other machine."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

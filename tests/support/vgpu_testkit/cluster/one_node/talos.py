@@ -3,8 +3,6 @@
 Source: siderolabs/talos, services/kubelet.go; siderolabs/extensions, nvidia-gpu/nvidia-container-toolkit.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The service account of dra-plugin in a test cluster: what deploy/kustomize lets it do, and a token as its pod has one."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """A burst of short-lived vGPU pods on a real cluster, and the outcome of each pod."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from typing import Literal

@@ -1,7 +1,5 @@
 """Deploys the product on a test cluster for the duration of a test, and removes it."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

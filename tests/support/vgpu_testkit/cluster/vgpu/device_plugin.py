@@ -1,7 +1,5 @@
 """device-plugin on the node of a real cluster, installed by its manifests and its image, and the pods that it serves."""
 
-from __future__ import annotations
-
 import json
 import os
 import uuid

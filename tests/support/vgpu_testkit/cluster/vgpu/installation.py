@@ -1,7 +1,5 @@
 """A cluster and an installation of the product that consecutive test modules share."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager

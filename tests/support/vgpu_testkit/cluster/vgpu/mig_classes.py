@@ -1,7 +1,5 @@
 """The DeviceClasses by which `components/extended-resource` serves NVIDIA's resource names for MIG devices."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

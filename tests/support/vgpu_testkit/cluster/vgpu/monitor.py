@@ -1,7 +1,5 @@
 """What the monitor of a test cluster's node says, asked through the API server as `kubectl vgpu` does."""
 
-from __future__ import annotations
-
 from vgpu_simulator.cluster.kubernetes import Cluster, is_ready
 from vgpu_simulator.cluster.vgpu.rollout import NAMESPACE
 from vgpu_simulator.polling import wait_until

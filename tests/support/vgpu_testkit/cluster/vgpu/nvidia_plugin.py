@@ -1,7 +1,5 @@
 """A cluster as its operator has it before the installation: NVIDIA's real device plugin serves the mock GPUs of two nodes."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import tempfile

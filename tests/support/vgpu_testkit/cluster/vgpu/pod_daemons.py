@@ -3,8 +3,6 @@
 kubelet starts them, and starts them again.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """vGPU claims and pods for a real cluster, as a user writes them, and what their containers reported."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

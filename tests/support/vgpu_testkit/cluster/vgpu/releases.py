@@ -1,7 +1,5 @@
 """The Helm release `vgpu` on a test cluster."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -3,8 +3,6 @@
 Starts and ends them, and removes what they leave on the node and in the API server. `pods` makes pods and claims.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -3,8 +3,6 @@
 The same shapes work with NRI and without it. The test chooses NRI and the feature gates.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

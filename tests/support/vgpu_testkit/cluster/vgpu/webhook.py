@@ -4,8 +4,6 @@ What it is asked about is in the manifests of `components/webhook` and `componen
 the webhook adds the path. `tests/cluster/test_webhook_deployment.py` has the webhook as its manifests install it.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 import re

@@ -1,7 +1,5 @@
 """A node with dynamic MIG and a monitoring pod, as `kubectl vgpu` reads it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from vgpu_state.usage import ContainerUsage, DeviceUsage, NodeUsage, PhysicalGpuUsage

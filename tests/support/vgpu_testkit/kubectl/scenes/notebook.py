@@ -1,7 +1,5 @@
 """The running pod `notebook` beside an installed driver, for tests of `why` and `doctor`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from vgpu_kubectl.commands.why import why

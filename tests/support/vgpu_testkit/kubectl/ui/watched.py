@@ -1,7 +1,5 @@
 """What the page of `kubectl vgpu ui` reads: an API server that keeps watches open beside its other requests, and can fail."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 Source: kubernetes v1.37.2, pkg/controller: job, replicaset and resourceclaim
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import defaultdict

@@ -3,8 +3,6 @@
 The handlers are those that make requests for a pod with the short form. They have the time of their shipped entries.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

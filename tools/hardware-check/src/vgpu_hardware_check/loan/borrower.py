@@ -1,7 +1,5 @@
 """A CUDA process that allocates and frees on request, and keeps running in between. `loan.checks` controls it."""
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -1,7 +1,5 @@
 """Checks what lending needs from the library and the driver. It moves a limit and reads NVML as dra-plugin does."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Evaluates NVML's samples of two busy processes. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from statistics import median

@@ -1,7 +1,5 @@
 """Decides the result of a run from its checks, and which limits do not hold. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum
 

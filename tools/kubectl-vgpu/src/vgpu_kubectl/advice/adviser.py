@@ -1,7 +1,5 @@
 """The resize of a share that is too small, and the edit of its manifest, as `why`, `recommend` and `resize` all advise them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Computes what claims are charged against the GPU budget of their namespace. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Finds the controller whose template decides the size of a pod's replacements."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """What the running pods of a template hold beyond it, and what else speaks against an edit that replaces them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

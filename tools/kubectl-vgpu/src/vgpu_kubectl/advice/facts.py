@@ -1,7 +1,5 @@
 """Reads the facts that advice on a size states. Each list is read once, when it is first needed, as far as the user may."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

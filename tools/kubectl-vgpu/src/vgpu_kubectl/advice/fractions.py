@@ -4,8 +4,6 @@ A small one is often left over from time-slicing, where it divided the GPU. The 
 is taken from it.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """How a workload keeps a size that a resize has given one of its pods, and when its pods depend on that."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ The scheduler counts lent memory as free. dra-plugin stops the borrower only onc
 be hours after the command. So advice and `resize` ask only whether the memory is taken, and not when it will be needed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The floor below which no advice goes: the measured peak of all pods that it would change, plus the margin. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import astuple, dataclass, replace
 

@@ -1,7 +1,5 @@
 """Determines which pods one edit of a manifest changes, and how many of them a workload wants. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@
 2. Advice that releases a running pod's GPU states the risk before the command, and names the pending pods that compete.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from vgpu_kube.documents import Document

@@ -3,8 +3,6 @@
 These are subtractions, not promises. Another pod can take the room first, and the resize then changes nothing.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Mapping, Sequence

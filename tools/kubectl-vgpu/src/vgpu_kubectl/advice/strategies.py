@@ -1,7 +1,5 @@
 """Decides whether a workload's rollout stops a running pod before it starts a new one. Pure."""
 
-from __future__ import annotations
-
 from vgpu_kube.documents import Document
 from vgpu_kubectl.model.objects.workloads import SURGING_FIELDS
 

@@ -1,7 +1,5 @@
 """The resize command that other commands suggest. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Selects the pods that wait for a GPU."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import cache, cached_property

@@ -1,7 +1,5 @@
 """`kubectl vgpu describe`: the request, allocation, limits and usage of each container of a pod, with the source of each."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator
 from dataclasses import asdict

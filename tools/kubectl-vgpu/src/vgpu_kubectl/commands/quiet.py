@@ -4,8 +4,6 @@ When nri-plugin connects for the first time, containerd 2 starts no container on
 exited (containerd#14083).
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from datetime import datetime, timedelta

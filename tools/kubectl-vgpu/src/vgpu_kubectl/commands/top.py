@@ -1,7 +1,5 @@
 """`kubectl vgpu top`: the usage, allocation and pods of each GPU, the fullest first, and the totals of each namespace."""
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """`kubectl vgpu version`: the version of this client, and of each running service."""
 
-from __future__ import annotations
-
 import argparse
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """`kubectl vgpu who`: the pods that have an allocation on a GPU, or on the GPUs of a node."""
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 

@@ -1,7 +1,5 @@
 """`kubectl vgpu why`: why a pod waits for a GPU, does not start or does not terminate, and what to change."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator, Sequence
 

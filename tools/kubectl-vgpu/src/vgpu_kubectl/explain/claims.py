@@ -1,7 +1,5 @@
 """Reads a pod's claims, and explains those that it lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Explains a pod in any state. `why` and the web page both call `explain_pod`, each with its own reader."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

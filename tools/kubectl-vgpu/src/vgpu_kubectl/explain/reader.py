@@ -3,8 +3,6 @@
 The methods that return reasons are those whose cost the page must bound: it shares their results between pods, or omits them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 

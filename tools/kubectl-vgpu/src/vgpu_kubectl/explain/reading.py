@@ -1,7 +1,5 @@
 """Reads the objects that the scheduler uses from the API server, as far as the user has permission."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache, partial

@@ -7,8 +7,6 @@ because freeing a GPU would not help.
 A new cause is one function in `unscheduled` or `scheduled`, which that folder's `pod` calls, and at most one member of `Cause`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 from enum import IntEnum, auto

@@ -1,7 +1,5 @@
 """Turns what Kubernetes reports about a pod into reasons. Its messages are parsed here, and only quoted later. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 

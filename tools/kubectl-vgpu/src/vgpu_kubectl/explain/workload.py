@@ -1,7 +1,5 @@
 """Explains a workload: why its controller cannot create a pod, or else the pod that is furthest from running."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 A creator is the object that creates the pods: the workload itself, a Deployment's ReplicaSet, or a CronJob's Job.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from vgpu_kube import fields

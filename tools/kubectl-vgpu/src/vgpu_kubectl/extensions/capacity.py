@@ -1,7 +1,5 @@
 """What the target's node supports and has free, and the messages about a full GPU."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import astuple, dataclass
 

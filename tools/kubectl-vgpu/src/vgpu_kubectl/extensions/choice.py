@@ -3,8 +3,6 @@
 A size in a message is always written as the flags that reach it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Reads what a plan needs from the API server, as far as the user is permitted to."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import chain
 

@@ -3,8 +3,6 @@
 Users can apply them from `--dry-run -o yaml`. They fit only one pod, whose UID they contain, and need their ownerReferences.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -3,8 +3,6 @@
 Those describe one claim. A user thinks in totals, so their advice is dropped here, and only the room is kept.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

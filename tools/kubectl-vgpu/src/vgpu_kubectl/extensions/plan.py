@@ -1,7 +1,5 @@
 """Turns a command into the extension to create and those to delete. Each function raises Rejected if that is impossible."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import astuple, dataclass, replace
 

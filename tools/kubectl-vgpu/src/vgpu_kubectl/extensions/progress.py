@@ -1,7 +1,5 @@
 """Reads an extension's progress from its companion pod and from Events."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

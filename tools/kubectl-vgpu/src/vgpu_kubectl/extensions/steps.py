@@ -1,7 +1,5 @@
 """The ways to reach a size. A claim is immutable, so a resize keeps some extensions, deletes the others, and adds at most one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain, compress, product

@@ -1,7 +1,5 @@
 """Reads the container to change from its pod and the claims of its namespace: its own shares, and its extensions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A container's GPU memory usage, and what a shrink means for it. Compute is only throttled, so its usage does not matter."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Finds the cordon that keeps the webhook down, as after the drain of a cluster's only node."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from vgpu_kubectl.installation.reading import read_installation

@@ -1,7 +1,5 @@
 """Finds out for `why` whether kubelet and dra-plugin work on one node, with whatever permissions the user has."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Names the pods that hold GPU memory without a share, for `why` and `doctor`. dra-plugin knows only their UIDs."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Finds out why the driver's pods are not ready."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads the installed objects from the API server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import chain

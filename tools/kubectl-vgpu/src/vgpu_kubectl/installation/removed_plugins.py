@@ -5,8 +5,6 @@ forgets the plugin's endpoint. While any pod holds such a device, every containe
 even if a claim serves it.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The remedy for each taint that makes a GPU unschedulable. Pure."""
 
-from __future__ import annotations
-
 from vgpu_kubectl.model.devices import taint_rules
 from vgpu_state.objects import driver_faults
 

@@ -1,7 +1,5 @@
 """The remedies for a pod whose GPU limits the webhook has not converted to a claim. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 

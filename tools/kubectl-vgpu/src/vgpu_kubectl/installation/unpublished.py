@@ -1,7 +1,5 @@
 """Parses and explains dra-plugin's metric of the GPUs that have no device in the ResourceSlices. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Parses amounts, and formats them for people. An unknown amount is shown as a question mark."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from vgpu_kube import quantity as quantities

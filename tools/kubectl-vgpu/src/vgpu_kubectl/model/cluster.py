@@ -4,8 +4,6 @@ Only the GPUs that dra-plugin publishes are known individually. For a device plu
 of each node; `use` adds those GPUs from the monitors.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

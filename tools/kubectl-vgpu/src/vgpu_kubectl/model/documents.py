@@ -3,8 +3,6 @@
 In a large cluster, several processes read the pages. So the results are tuples, which pass quickly between processes.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping

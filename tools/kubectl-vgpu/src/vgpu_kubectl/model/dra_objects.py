@@ -1,7 +1,5 @@
 """Reads the DeviceClasses and DeviceTaintRules, as far as the user has permission."""
 
-from __future__ import annotations
-
 from vgpu_kube.documents import Document
 from vgpu_kube.optional_apis import TAINT_RULES
 from vgpu_kubectl.model.requests import DEFAULT_CLASSES, DeviceClassIndex, read_listed_classes

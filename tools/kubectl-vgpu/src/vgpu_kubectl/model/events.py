@@ -4,8 +4,6 @@ An Event's own times, and those of containers, come from the clock of their repo
 `written_at` or `node_clock_offset`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 from typing import NamedTuple

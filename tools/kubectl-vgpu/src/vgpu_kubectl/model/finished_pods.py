@@ -6,8 +6,6 @@ The scheduler's own reservation for a new pod then fails with a conflict.
 Source: kubernetes, pkg/controller/resourceclaim/controller.go (podNeedsWork and syncClaim), and kubernetes#141274
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 
 from vgpu_kube import fields

@@ -1,7 +1,5 @@
 """Follows controller references from a workload to its pods."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from vgpu_kube import fields

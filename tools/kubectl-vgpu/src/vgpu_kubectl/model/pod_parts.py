@@ -1,7 +1,5 @@
 """The request, allocation, limits and usage of each container of a pod, by GPU. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Reads the cluster's DeviceClasses, and classifies the requests of a claim by them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 

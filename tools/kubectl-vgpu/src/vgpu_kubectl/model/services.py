@@ -1,7 +1,5 @@
 """Queries the driver's pods for usage and readiness, through the API server's pod proxy and with the user's permissions."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The size of a share, the size that fits a measured usage, and when a share counts as idle. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Protocol

@@ -1,7 +1,5 @@
 """The cluster as the scheduler sees it: nodes with their devices, allocated claims and pods. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """What `top`, `who` and `describe` need from a source of GPUs, which is the API server or a node. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Sums up groups of GPUs and the holdings of namespaces, and ranks GPUs by how full they are. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass

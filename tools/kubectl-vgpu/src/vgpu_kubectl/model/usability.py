@@ -1,7 +1,5 @@
 """Checks whether a pod's containers can use the GPUs of an allocated claim. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from vgpu_kube import fields

@@ -1,7 +1,5 @@
 """Adds the usage that the monitors report to the cluster's allocations, or builds the GPUs from usage alone. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The lines below a table that name the borrowers whose usage exceeds their share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from vgpu_kubectl.model.amounts import format_gib, format_gib_figure

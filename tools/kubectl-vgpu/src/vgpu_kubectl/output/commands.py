@@ -1,7 +1,5 @@
 """Keeps the commands in a message safe to paste: on one line, and for the user's cluster. A command is in backticks. Pure."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Sequence

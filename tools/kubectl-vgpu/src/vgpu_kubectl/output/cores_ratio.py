@@ -1,7 +1,5 @@
 """Names the setting that lets more shares use a GPU whose compute is reserved while it has free memory. Pure."""
 
-from __future__ import annotations
-
 from vgpu_kube.pods.short_form import DEFAULT_CORES_PERCENT
 
 _PAGE = "docs/use/claims.md#more-than-ten-shares"

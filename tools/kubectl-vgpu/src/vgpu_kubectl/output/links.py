@@ -1,7 +1,5 @@
 """Turns the manual's paths in messages into URLs, for readers who have no checkout."""
 
-from __future__ import annotations
-
 import re
 
 DOCS_URL = ""

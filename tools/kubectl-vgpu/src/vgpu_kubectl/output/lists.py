@@ -1,7 +1,5 @@
 """Formats lists of names for messages. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from vgpu_kubectl.model.messages.explanation import Explanation

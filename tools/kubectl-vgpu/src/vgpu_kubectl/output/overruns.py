@@ -1,7 +1,5 @@
 """The lines below a table that name the shares whose usage exceeds their limit."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from vgpu_kubectl.model.amounts import format_gib

@@ -3,8 +3,6 @@
 `flags` are those of kubectl that select the cluster. Every command gets them here.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 

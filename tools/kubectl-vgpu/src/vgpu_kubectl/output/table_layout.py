@@ -10,8 +10,6 @@ A table that is too wide is narrowed by these steps, until it fits:
 6. The last columns move below their row. No table needs that at 80 columns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property

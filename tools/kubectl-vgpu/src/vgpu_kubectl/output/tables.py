@@ -1,7 +1,5 @@
 """Formats results as tables. Bars consist of different characters, so that they are readable without colours."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Reads GPUs from the API server. `vgpu_kubectl.sources.node` does the same on a node."""
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence

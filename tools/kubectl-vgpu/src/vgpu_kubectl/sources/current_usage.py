@@ -3,8 +3,6 @@
 `claim_usage` reads the whole history, which takes several times as long as parsing the claim.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Sends a GET to a URL that the user named. It knows nothing of the kubeconfig, and follows no redirect."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from http.client import HTTPException

@@ -1,7 +1,5 @@
 """Sends one request to the API server, repeats it while it is throttled, and turns each failure into an error for the user."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -1,7 +1,5 @@
 """Connects to the API server with the pod's service account, in a container that has no kubectl."""
 
-from __future__ import annotations
-
 import os
 import ssl
 from base64 import b64encode

@@ -4,8 +4,6 @@
 a new proxy.
 """
 
-from __future__ import annotations
-
 import json
 import select
 import subprocess

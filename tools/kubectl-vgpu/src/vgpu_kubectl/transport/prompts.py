@@ -6,8 +6,6 @@ exits. So a login counts as pending from the plugin's first output until the API
 Source: client-go, plugin/pkg/client/auth/exec/exec.go.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import signal

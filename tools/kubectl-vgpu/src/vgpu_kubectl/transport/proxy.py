@@ -3,8 +3,6 @@
 It listens on a Unix socket in a private directory, so that no other user can use these permissions.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

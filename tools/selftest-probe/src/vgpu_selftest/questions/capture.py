@@ -1,7 +1,5 @@
 """The question whether the library's own calls disturb a graph that another thread captures in the global mode."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from ctypes import byref

@@ -1,7 +1,5 @@
 """The question what NVML's list of processes costs, and how much of that small allocations pay."""
 
-from __future__ import annotations
-
 import time
 from ctypes import byref, c_uint, c_uint64, c_void_p
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The question whether NVML counts memory once if one process exports it and another imports it."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from contextlib import ExitStack, closing

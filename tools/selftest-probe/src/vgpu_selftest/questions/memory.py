@@ -1,7 +1,5 @@
 """The questions about how the driver accounts for memory. None of the trials takes more of the GPU than the share."""
 
-from __future__ import annotations
-
 import os
 import time
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The questions about the compute limit. `unit_ns` is a kernel's duration, `bare_ns` and `limited_ns` the time per launch."""
 
-from __future__ import annotations
-
 import ctypes
 import time
 from contextlib import closing

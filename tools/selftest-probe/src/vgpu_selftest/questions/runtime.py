@@ -3,8 +3,6 @@
 The probe ships no libcudart, because NVIDIA's license binds the terms of whatever includes it.
 """
 
-from __future__ import annotations
-
 import glob
 import os
 import sys

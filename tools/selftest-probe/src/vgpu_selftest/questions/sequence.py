@@ -1,7 +1,5 @@
 """Asks the questions in order. Each trial's processes exit before the next one starts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The GPU memory limit in the container's own cgroup. Nothing here writes to it."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 The control is the same process with the library bypassed. It briefly uses the whole GPU.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

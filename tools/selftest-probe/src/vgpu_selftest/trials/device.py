@@ -1,7 +1,5 @@
 """The trial of a whole GPU, a MIG device or a replica: what CUDA shows of it, whether it computes, and how much memory it has."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The self-test's kernel on a GPU, and the functions that launch it."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The trial of one allocation route: is it counted, denied above the limit, released, and able to fill the share?"""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
 from ctypes import byref, c_uint64

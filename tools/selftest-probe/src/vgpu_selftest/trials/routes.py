@@ -1,7 +1,5 @@
 """Each way to allocate GPU memory, as a context manager that returns the memory to the driver when it exits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from ctypes import byref, c_size_t

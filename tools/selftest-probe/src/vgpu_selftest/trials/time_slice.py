@@ -1,7 +1,5 @@
 """Reads the time slice of the container's GPU. NVML has no call for that, so this runs `nvidia-smi compute-policy`."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 

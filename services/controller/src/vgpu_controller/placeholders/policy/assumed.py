@@ -3,8 +3,6 @@
 Whatever else a claim requires of them, such as a model or a NUMA node, counts as met.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import replace

@@ -3,8 +3,6 @@
 The autoscaler may remove that node at any moment, so an attempt is recorded at once. It is withdrawn if the node gets claims.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

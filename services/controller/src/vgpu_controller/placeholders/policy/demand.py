@@ -1,7 +1,5 @@
 """Which pods wait for nothing but a GPU node, and what they need of it. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Words the Events that say why a pod gets no node. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 
 from vgpu_controller.placeholders.policy.assumed import assume_claims, assume_gpus, count_most_gpus

@@ -10,8 +10,6 @@ A placeholder can still launch a surplus node if it outlasts the second startup 
 pending pod with plain nvidia.com/gpu and at least as much CPU displaces it from the new node.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal

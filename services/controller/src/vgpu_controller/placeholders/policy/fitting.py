@@ -1,7 +1,5 @@
 """Asks the shared allocator whether a pod's claims fit on a node's GPUs, and says why they do not. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Follows the nodes of the last half hour: whether the scheduler is still filling them, and what fits there. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -3,8 +3,6 @@
 Source: Karpenter 1.14.1, pkg/scheduling/requirements.go and pkg/controllers/provisioning/scheduling/nodeclaimtemplate.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Remembers the GPUs of each instance type that Karpenter has launched, also after its last node has gone. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

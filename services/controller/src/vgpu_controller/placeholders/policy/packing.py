@@ -1,7 +1,5 @@
 """Packs waiting pods into GPUs, and builds the placeholders that request those GPUs and the pods' CPU and memory. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections import Counter

@@ -5,8 +5,6 @@ type on whose GPUs the pod does not fit. Only a node shows a type's GPUs, so whe
 may get an unknown one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

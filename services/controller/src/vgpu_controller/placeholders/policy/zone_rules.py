@@ -5,8 +5,6 @@ A rule that selects pods in other namespaces is left out, like every other cause
 So are rules for hosts: small shares that must run on different hosts get one node in each round.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: kubernetes, pkg/scheduler/framework/plugins: interpodaffinity and podtopologyspread.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence

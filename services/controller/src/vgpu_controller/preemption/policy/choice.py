@@ -5,8 +5,6 @@
 3. If that plan waits long for a pod that is already terminating, search again among the pods that would be gone sooner.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass

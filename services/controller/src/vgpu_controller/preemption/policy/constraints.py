@@ -7,8 +7,6 @@ It cannot see the scheduler's configuration, such as addedAffinity, other plugin
 names inline. So a pod preempts only if the scheduler's message counts as many suitable nodes as this module does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from vgpu_controller.preemption.policy.demands import Demand

@@ -1,7 +1,5 @@
 """What a waiting pod requests of our devices, and whether its namespace's GPU budget allows that."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

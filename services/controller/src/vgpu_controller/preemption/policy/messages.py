@@ -6,8 +6,6 @@ make the scheduler retry a pod.
 Source: kubernetes, pkg/scheduler/framework: FitError, and the reasons of the default plugins.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

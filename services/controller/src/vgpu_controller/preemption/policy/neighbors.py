@@ -10,8 +10,6 @@ Source: kubernetes, pkg/scheduler/framework/plugins: interpodaffinity, podtopolo
 nodevolumelimits.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 

@@ -10,8 +10,6 @@ Only our own preemption holds a GPU. If kube-scheduler preempts for a pod's CPU 
 and the pod preempts again.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field

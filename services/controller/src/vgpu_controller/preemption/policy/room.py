@@ -1,7 +1,5 @@
 """Which pods hold the GPUs of one node, and whether a waiting pod's claims can be allocated once some of them are gone."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from decimal import Decimal

@@ -3,8 +3,6 @@
 components/preemption/rbac.yaml must allow listing and watching each of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

@@ -6,8 +6,6 @@ Only pods that hold a GPU are deleted. If another pod must go too, kube-schedule
 grace periods add up.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ A share is *in use* while its container has memory on the GPU, or a running proc
 do not register is always in use, because nothing announces their start.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A pod that is recreated releases its share for a moment. If that memory were len
 rolling update the successor has its own share already, so the released one is lent at once.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterable, Mapping

@@ -13,8 +13,6 @@ it. That alone harms no program. A borrower is stopped only when the GPU has les
 allocate, because a program cannot be made to free memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 

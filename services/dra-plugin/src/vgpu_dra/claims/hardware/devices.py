@@ -4,8 +4,6 @@ A claim's record exists from before the first change until the last change is un
 that a crash left partly set up can be released later. A claim that has such devices but no record is an orphan.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

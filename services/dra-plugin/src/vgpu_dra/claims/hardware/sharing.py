@@ -4,8 +4,6 @@ gpu-setup sets the time slices, and restores them with the rest of the claim. Th
 `vgpu_state.files.mps_paths` describes the exchange with it.
 """
 
-from __future__ import annotations
-
 import fcntl
 import time
 from collections.abc import Callable

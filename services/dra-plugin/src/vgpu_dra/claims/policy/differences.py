@@ -1,7 +1,5 @@
 """Describes how two lists of prepared devices differ, for an error message. Pure."""
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from vgpu_state.claims import PreparedGpu, PreparedMig, PreparedResult, PreparedVgpu

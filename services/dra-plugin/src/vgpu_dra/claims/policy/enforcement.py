@@ -1,7 +1,5 @@
 """Decides what limits the shares of a new claim: the enforcement library, the GPU driver, or both. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from vgpu_dra.settings import Ratios

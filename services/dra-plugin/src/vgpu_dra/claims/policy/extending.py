@@ -3,8 +3,6 @@
 The target comes from the claim's author. It is only ever compared with what the runtime has reported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ The scheduler may allocate a device before its taint is published. Prepare appli
 result does not depend on that order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import asdict
 from typing import Any

@@ -1,7 +1,5 @@
 """Decides whether a claim can have the hotplug device, and which GPUs can be attached through it. Pure."""
 
-from __future__ import annotations
-
 from vgpu_dra.partitions.policy.assigner import PrepareMode
 from vgpu_gpus.inventory import RESCHEDULE_ADVICE, Inventory
 from vgpu_gpus.owners import Owner, Owners

@@ -1,7 +1,5 @@
 """Matches a claim's allocation with the node's devices, and with the claim's record. Pure."""
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from vgpu_gpus.inventory import RESCHEDULE_ADVICE, Device, Gpu, Inventory

@@ -10,8 +10,6 @@ the capacity under which it was made: earlier releases published the total, and 
 Admin access is exempt: it does not occupy the GPU, and is not rejected because others use it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Iterable, Mapping
 from dataclasses import dataclass
 

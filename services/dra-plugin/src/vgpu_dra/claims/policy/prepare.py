@@ -1,7 +1,5 @@
 """Turns a claim's allocation into the record that Prepare writes, or rejects it. Pure and idempotent."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from decimal import Decimal

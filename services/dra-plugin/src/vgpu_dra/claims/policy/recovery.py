@@ -4,8 +4,6 @@ Afterwards each claim is either fully prepared or removed. An interrupted Prepar
 container uses the claim, and kubelet will retry. A directory that a container may have mounted is never changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Turns a claim's configuration into time slices and MPS control daemons for its whole GPUs, or rejects it. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Decides whether a claim is prepared with other devices than the scheduler has allocated to it since. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from vgpu_kube.allocation import Allocation

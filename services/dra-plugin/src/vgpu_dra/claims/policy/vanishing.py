@@ -1,7 +1,5 @@
 """Uses kubelet's list of devices to find prepared claims that may have been deleted without an Unprepare. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Decides from consecutive polls which containers have an overrun, and which may be stopped. Pure."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

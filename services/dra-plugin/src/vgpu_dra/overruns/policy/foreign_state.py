@@ -1,7 +1,5 @@
 """Decides from consecutive polls what others have left on a GPU, and which pods get an Event about it. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Events with different messages are different objects. So a message keeps its amo
 only increments the Event's count.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass

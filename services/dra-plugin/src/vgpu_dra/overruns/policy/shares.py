@@ -3,8 +3,6 @@
 The limits do not come from the limits files: a shrink lowers those before the container has freed its memory.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

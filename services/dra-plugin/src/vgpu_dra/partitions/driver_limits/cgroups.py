@@ -5,8 +5,6 @@ limit separates it from the others in the pod, and is the size that CUDA reports
 maximum, because the kernel does not lower a limit below the usage.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Iterable, Mapping

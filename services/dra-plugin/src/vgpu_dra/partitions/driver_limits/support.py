@@ -1,7 +1,5 @@
 """Finds out on which GPUs the driver can enforce memory limits, and what a node lacks for that."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

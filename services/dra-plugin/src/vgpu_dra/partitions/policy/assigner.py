@@ -4,8 +4,6 @@ Code that must treat lazy and eager claims differently calls this interface. The
 is for eager claims only, and only eager claims have `ClaimRecord.eager_partitions` and `eager_pod`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Chooses the assigner of a claim."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from vgpu_dra.partitions.policy.assigner import GrantedShares, PartitionAssigner, PrepareMode

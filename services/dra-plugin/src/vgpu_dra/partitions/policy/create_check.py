@@ -4,8 +4,6 @@ The container's specification is not trusted. A grant is valid only with its sec
 claim delivers. A user who can exec into a container can copy its nonce, so the container must also have the GPU's device node.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ The pod's specification shows which container uses which request. Containers tha
 it one at a time. The CDI file mounts it. A container becomes its holder by registering, or when NRI reports it later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 A container is identified by its runtime ID. The caller determines which holders are alive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 

@@ -6,8 +6,6 @@ other than sidecars. In these two cases the grant alone decides.
 Source: kubelet pkg/kubelet/apis/podresources/server_v1.go, pkg/kubelet/cm/dra/manager.go (GetContainerClaimInfos).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Claims prepared with NRI: each container gets a partition of its own when it is created, and loses it when it is removed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from vgpu_dra.partitions.policy.assigner import GrantedShares, PartitionLocation, PrepareMode

@@ -1,7 +1,5 @@
 """Computes the limits file of a partition from the shares in it: memory, percent of compute, and the slot of each GPU."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

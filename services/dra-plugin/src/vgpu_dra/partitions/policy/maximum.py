@@ -1,7 +1,5 @@
 """Decides up to which maximum a container may borrow on a GPU, or why it is limited to its share. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

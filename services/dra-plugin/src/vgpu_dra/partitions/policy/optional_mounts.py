@@ -4,8 +4,6 @@ They are optional, so that they never keep a container from starting. A volume a
 check accepts a container without them. Only NRI shows the container's volumes, so eager claims get none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from vgpu_dra.settings import NodeSettings

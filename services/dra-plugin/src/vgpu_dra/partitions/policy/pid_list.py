@@ -4,8 +4,6 @@ If the driver reports a process by its PID inside the container, the list has bo
 differ in which of the two they report.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from vgpu_state.files.pids import MAX_PIDS

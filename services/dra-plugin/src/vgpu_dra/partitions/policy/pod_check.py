@@ -3,8 +3,6 @@
 Without NRI, dra-plugin cannot inspect a container before it starts. The spec does not show symlinks, or what the image adds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from vgpu_dra.settings import NodeSettings

@@ -4,8 +4,6 @@ They depend on the enforcement library. The runtime applies the CDI spec that it
 than the node's, after a switch or an upgrade. The checks of a container therefore use `settings` with the library that it has.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

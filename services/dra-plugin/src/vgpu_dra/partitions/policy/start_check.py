@@ -10,8 +10,6 @@ rule for all major numbers, and the removal of all the library's settings, or of
 without a share are not checked, nor are those that containerd starts while no nri-plugin is connected.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

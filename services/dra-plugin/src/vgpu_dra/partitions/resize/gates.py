@@ -3,8 +3,6 @@
 A running container cannot get new devices. So it is created with all GPUs, and a closed gate is mounted over each.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ The records are the only state, so the same step resizes a container, restores i
 A borrower's loan is stored only in its limits file, so that step keeps it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 

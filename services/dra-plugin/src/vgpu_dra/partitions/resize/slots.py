@@ -1,7 +1,5 @@
 """Computes the slots of a container that has, or had, extensions or a loan. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Memory slices decide which devices can exist side by side. Other units, such as 
 media engines of the `+me` profiles: only one instance of a GPU can have those.
 """
 
-from __future__ import annotations
-
 from vgpu_dra.slices.policy.slice_documents import Document
 from vgpu_dra.slices.policy.slice_limits import MAX_COUNTERS
 from vgpu_gpus.inventory import Gpu

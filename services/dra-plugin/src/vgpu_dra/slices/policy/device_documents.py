@@ -8,8 +8,6 @@ which no program can run.
 Source: vgpu-manager pkg/kubeletplugin/{vgpu,deviceinfo}.go.
 """
 
-from __future__ import annotations
-
 import re
 
 from vgpu_dra.settings import Ratios

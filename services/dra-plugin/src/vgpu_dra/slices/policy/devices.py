@@ -1,7 +1,5 @@
 """Turns this node's GPUs into allocatable devices, and into counters that stop the scheduler from using a GPU twice. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 

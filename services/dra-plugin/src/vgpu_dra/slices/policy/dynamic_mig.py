@@ -5,8 +5,6 @@ change no ResourceSlice. The GPU's counters stop overlapping placements from bei
 nothing for an allocated device that is no longer published, so a placement that must get no new claims is tainted instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 

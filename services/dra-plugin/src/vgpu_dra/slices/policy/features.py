@@ -6,8 +6,6 @@ everything except store it, so its response shows which fields a real slice woul
 Source: kubernetes pkg/registry/resource/resourceslice/strategy.go (dropDisabledFields), pkg/features/kube_features.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from vgpu_dra.slices.policy.slice_documents import GROUP_VERSION, KIND, Document

@@ -4,8 +4,6 @@ A desktop's usage changes all the time, and each change of a ResourceSlice makes
 amount has a margin, rises only once the usage has exceeded it, and falls late.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

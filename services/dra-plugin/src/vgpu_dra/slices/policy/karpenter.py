@@ -7,8 +7,6 @@ its shares. Karpenter ignores the capacities of whole GPUs and MIG devices, so `
 Source: Karpenter 1.14.1, Devices and tryDevice in pkg/scheduling/dynamicresources.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from vgpu_dra.slices.policy.devices import PublishedDevices

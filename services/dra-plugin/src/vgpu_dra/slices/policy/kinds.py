@@ -6,8 +6,6 @@ allocated device that is no longer published (kubernetes#140806).
 Source: k8s.io/dynamic-resource-allocation, structured/internal/incubating/allocator_incubating.go, checkAvailableCounters.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 

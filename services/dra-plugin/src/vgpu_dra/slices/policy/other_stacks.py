@@ -13,8 +13,6 @@ it. Source: kubelet's devicemanager/manager.go, GetDeviceRunContainerOptions.
 Not detected: other resource names, `docker run --gpus`, and containers that get GPUs through NVIDIA_VISIBLE_DEVICES.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import PurePath

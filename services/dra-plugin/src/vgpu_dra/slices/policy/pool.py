@@ -6,8 +6,6 @@ pool only when all of them exist.
 Source: k8s.io/dynamic-resource-allocation, resourceslice/resourceslicecontroller.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ What to publish is decided elsewhere: by `devices` and `pool`.
 Source: resource.k8s.io/v1, ResourceSlice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, ClassVar

@@ -6,8 +6,6 @@ incomplete, or the scheduler treats the whole pool as invalid.
 Source: kubernetes pkg/apis/resource/validation/validation.go; k8s.io/dynamic-resource-allocation, structured/internal, pools.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass

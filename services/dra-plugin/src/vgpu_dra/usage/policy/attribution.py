@@ -1,7 +1,5 @@
 """Assigns the parts in the monitor's document to prepared claims. The document is untrusted, so the rest is dropped."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Whether a claim's readings differ enough from the published ones to be worth a write."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from vgpu_state.objects.claim_usage import ClaimReading

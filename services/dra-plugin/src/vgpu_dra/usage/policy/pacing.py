@@ -3,8 +3,6 @@
 Each write costs the scheduler time, so a busy node postpones those that can wait. docs/dev/state.md lists the rules.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping

@@ -6,8 +6,6 @@ calls.
 Source: containerd/ttrpc PROTOCOL.md; client.go and server.go of 1.2 where it is not specific.
 """
 
-from __future__ import annotations
-
 from vgpu_nri.protocol.errors import ProtocolViolation
 from vgpu_nri.protocol.ttrpc import envelope, frames
 from vgpu_nri.protocol.ttrpc.envelope import Request, Response

@@ -3,8 +3,6 @@
 As in Go, a field with an unknown number or an unexpected wire type is ignored.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from google.protobuf.message import DecodeError

@@ -1,7 +1,5 @@
 """The events that a ttrpc connection reports."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from vgpu_nri.protocol.ttrpc.envelope import Request, Response

@@ -3,8 +3,6 @@
 Source: containerd/ttrpc PROTOCOL.md and channel.go.
 """
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass
 

@@ -10,8 +10,6 @@ controller has time to create it before its turn, and a denial does not change t
 A workload that fits into the budget is therefore never denied a part of its pods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from operator import attrgetter

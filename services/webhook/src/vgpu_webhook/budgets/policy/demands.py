@@ -4,8 +4,6 @@ The claims of a pod are created and allocated one by one, and nothing undoes the
 validated together with the pod's remaining ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 

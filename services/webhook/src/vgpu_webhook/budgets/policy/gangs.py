@@ -8,8 +8,6 @@ A Job states its size. Any other workload is as large as the pods that it has cr
 any amount, so it and another gang are never split at the same time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from itertools import chain, islice, repeat
 

@@ -1,7 +1,5 @@
 """Tells which workloads are still creating their pods, so that their size is not known yet. Pure."""
 
-from __future__ import annotations
-
 from itertools import takewhile
 from typing import NamedTuple
 

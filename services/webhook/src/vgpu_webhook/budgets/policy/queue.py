@@ -7,8 +7,6 @@ A turn holds room against later pods, but admits nothing: the claims are still v
 Neither a claim that a user creates nor a deferred one queues.
 """
 
-from __future__ import annotations
-
 import heapq
 from bisect import bisect_left, insort
 from collections.abc import Callable, Collection, Iterator, Sequence

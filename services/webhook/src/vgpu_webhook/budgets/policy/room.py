@@ -3,8 +3,6 @@
 An admitted claim or allocation is stored a moment later, or never. Until that is known, its reservation counts instead of it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The errors for a claim that exceeds its namespace's budget: which claims use how much, and what would fit. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain

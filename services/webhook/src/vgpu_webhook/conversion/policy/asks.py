@@ -3,8 +3,6 @@
 Source: vgpu-manager pkg/webhook/pod/mutate and pkg/device/allocator; HAMi pkg/device/nvidia/device.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain

@@ -5,8 +5,6 @@ A template's name is a digest of its content and the day. So equal pods share a 
 Source: resource.k8s.io/v1
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Collection, Iterator, Sequence

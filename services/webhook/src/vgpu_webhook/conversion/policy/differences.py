@@ -3,8 +3,6 @@
 `placement` covers the annotations, and `init_claims` the init containers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 

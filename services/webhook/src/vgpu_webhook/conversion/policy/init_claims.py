@@ -5,8 +5,6 @@ an init container reuses the claim of a container that never runs beside it. Tha
 A claim's maximum applies to all its containers, so only those with the same maximum use one claim.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 

@@ -6,8 +6,6 @@ again after a mutating webhook has changed a new pod, and at each update of the 
 Source: kubernetes plugin/pkg/admission/limitranger/admission.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from vgpu_kube.documents import JsonObject

@@ -6,8 +6,6 @@ reinvoke the other one afterwards. So only the validating phase sees the final p
 If only our annotation or label is dropped, the pod has its share, but ResourceQuotas do not count it. Budgets do.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any

@@ -3,8 +3,6 @@
 A maximum is consent to be stopped. So a container gets one only if the pod's author wrote it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vgpu_kube import share_size

@@ -1,7 +1,5 @@
 """The node constraints of a converted pod: without the legacy stacks' node labels, and with `nodeName` as an affinity. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -3,8 +3,6 @@
 Source: vgpu-manager pkg/util/consts.go and pkg/device/allocator; HAMi pkg/device/devices.go.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass

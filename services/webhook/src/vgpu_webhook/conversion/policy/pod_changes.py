@@ -1,7 +1,5 @@
 """Plans the claim templates and the patch for a pod with legacy resource names or the short form. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date

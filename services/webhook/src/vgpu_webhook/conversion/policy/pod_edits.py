@@ -1,7 +1,5 @@
 """Finds and removes the parts of a pod that only a legacy stack understands: resources, scheduler and node labels. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What a converted pod needs when it is created again, from a backup or from `kubectl get -o yaml`. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vgpu_kube import fields

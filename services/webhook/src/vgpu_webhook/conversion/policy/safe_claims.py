@@ -1,7 +1,5 @@
 """The claim of `claim_templates`, in a form that avoids the defects of the cluster's scheduler. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 Source: HAMi pkg/device/nvidia/device.go (NvidiaConfig); vgpu-manager's flags --domain and --scheduler-name.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from dataclasses import dataclass, replace

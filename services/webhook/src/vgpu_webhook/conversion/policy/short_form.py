@@ -1,7 +1,5 @@
 """What the short form means, and its errors and warnings. The rest of its conversion is that of legacy resource names. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from difflib import get_close_matches

@@ -1,7 +1,5 @@
 """Rejects a generated claim that a ResourceQuota does not count through its pod."""
 
-from __future__ import annotations
-
 from vgpu_kube import fields
 from vgpu_kube.budgets import owning_pod
 from vgpu_kube.connection import KubeApi

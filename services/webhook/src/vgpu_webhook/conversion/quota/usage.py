@@ -1,7 +1,5 @@
 """Reads the legacy ResourceQuotas of a namespace and the pods that they count, from the API server and never from a cache."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass

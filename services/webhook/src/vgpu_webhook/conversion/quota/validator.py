@@ -4,8 +4,6 @@ A decision reads the reservations before the pods, and adds its own only if they
 therefore sees either the pod or its reservation.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

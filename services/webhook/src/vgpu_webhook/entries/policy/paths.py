@@ -7,8 +7,6 @@ If a call gets no response, the API server shows its URL to the user. So a token
 and regularly, because it cannot notice a call that the network has dropped.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Which authorities the API server should trust: the `caBundle` of each entry of a webhook configuration."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Sequence
 from datetime import datetime

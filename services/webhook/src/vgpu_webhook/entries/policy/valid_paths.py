@@ -4,8 +4,6 @@ An API server whose watch is late still calls a replaced path, and so does a ten
 differ only in their addresses: the API server's has called before that path existed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ The scheduler does not queue a pod before that update, so this hint cannot come 
 Source: PreEnqueue in kubernetes pkg/scheduler/framework/plugins/dynamicresources/dynamicresources.go
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 The Service sends a review to any replica. All replicas present the same certificate, by which they recognize each other.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

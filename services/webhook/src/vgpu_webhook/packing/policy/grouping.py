@@ -1,7 +1,5 @@
 """Which claims get the topology preferences of `vgpu_kube.requests.topology`, and keep them in an update. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Decides which requests get the levels of `vgpu_kube.requests.spreading`, and keeps them in an update. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain
 

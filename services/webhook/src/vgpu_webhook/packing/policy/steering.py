@@ -6,8 +6,6 @@ gets no label, and therefore does not attract other pods either.
 Source: kubernetes pkg/scheduler/framework/plugins/{interpodaffinity,podtopologyspread}/scoring.go
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

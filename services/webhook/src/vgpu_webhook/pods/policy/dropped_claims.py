@@ -3,8 +3,6 @@
 Only their names are left, in `managedFields`. That is too little to restore them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

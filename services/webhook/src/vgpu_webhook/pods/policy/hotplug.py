@@ -3,8 +3,6 @@
 Only file permissions keep them from the other GPUs. The node checks the real process, including the user that the image selects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from vgpu_kube import fields

@@ -4,8 +4,6 @@ The node would reject all of this later with the same messages, which come from 
 is rejected only if the pod can be scheduled to a node that prepares claims without NRI.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Warns about a preload list of a container that its share replaces. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from vgpu_kube import fields

@@ -5,8 +5,6 @@ Source: the controllers of Kubernetes. The API server has already applied the de
 `kubectl scale` and custom kinds of workloads get no warning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from vgpu_kube.pods.shared_partitions import CLAIM_PER_POD, edges, named

@@ -1,7 +1,5 @@
 """Describes the claims of a pod: what their requests get, and which containers use them. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

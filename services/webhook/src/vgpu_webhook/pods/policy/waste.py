@@ -1,7 +1,5 @@
 """Warns about GPUs that a pod reserves but cannot use. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import chain
 

@@ -5,8 +5,6 @@ Tenants can forge Events. That gains them only a retry of a workload in their ow
 Source: kubernetes, pkg/controller/controller_utils.go, statefulset/stateful_pod_control.go and resourceclaim/controller.go
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 from urllib.parse import quote

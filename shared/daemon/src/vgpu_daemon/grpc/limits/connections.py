@@ -1,7 +1,5 @@
 """Limits how many connections or calls are open: in total, and for each group of clients, such as a pod."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 

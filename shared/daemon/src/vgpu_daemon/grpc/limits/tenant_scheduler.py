@@ -5,8 +5,6 @@ While other tenants are active, a tenant that has spent its credit is throttled:
 tenant is never throttled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

@@ -3,8 +3,6 @@
 h2 has no such limits. It needs far more time and memory for a frame than the client needs to send it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 _PREFACE_BYTES = 24

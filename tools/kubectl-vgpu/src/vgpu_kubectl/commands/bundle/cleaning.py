@@ -4,8 +4,6 @@ A pod keeps only the fields below, because its author may write a password anywh
 the values of environment variables, and the parameters for other drivers.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`kubectl vgpu bundle`: one archive for a support case, without secrets."""
 
-from __future__ import annotations
-
 import argparse
 import io
 import os

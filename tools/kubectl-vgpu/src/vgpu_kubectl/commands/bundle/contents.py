@@ -1,7 +1,5 @@
 """Collects the files of the archive from the API server and our services."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads what `doctor` needs to check the nodes for Cluster Autoscaler and Karpenter."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress

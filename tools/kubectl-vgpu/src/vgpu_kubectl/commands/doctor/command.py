@@ -1,7 +1,5 @@
 """`kubectl vgpu doctor`: checks the installation, and prints a remedy for each problem."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads each node's report for `doctor` from the metrics of its dra-plugin."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from vgpu_kubectl.commands.doctor.finding import Finding

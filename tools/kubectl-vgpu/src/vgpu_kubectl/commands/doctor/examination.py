@@ -1,7 +1,5 @@
 """Runs the checks of `kubectl vgpu doctor`. A check whose input the user may not read becomes a note."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial

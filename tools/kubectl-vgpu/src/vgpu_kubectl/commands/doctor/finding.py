@@ -1,7 +1,5 @@
 """The result of one check of `doctor`, with a remedy if it has failed."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """Reads what `doctor` needs to find GPU requests that can never run, including the objects of Volcano and Kueue."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads what `doctor` needs to check preemption: its DeviceTaintRules, and the workloads that meet its node taint."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import chain

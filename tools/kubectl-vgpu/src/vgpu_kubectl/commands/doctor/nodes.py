@@ -1,7 +1,5 @@
 """Examines the GPU nodes for `doctor`: their pods, and the GPUs that these publish or advertise."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reads what `doctor` needs to check the nodes that another GPU stack serves, or has served."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Formats the findings of `doctor` in two columns. A table would break the commands in its cells."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Checks the holds of preemption, and whether the driver's own pods tolerate them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Reads what `doctor` needs to check an installation or upgrade: the nodes' headroom, and the pods of Helm's hooks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from vgpu_kube import fields

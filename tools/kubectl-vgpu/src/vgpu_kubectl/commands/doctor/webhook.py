@@ -1,7 +1,5 @@
 """Examines the admission webhook for `doctor`: first its objects, then whether the API server really calls it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from copy import copy

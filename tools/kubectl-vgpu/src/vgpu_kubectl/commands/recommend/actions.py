@@ -3,8 +3,6 @@
 Each action stands alone. It reserves nothing, because a resize that finds its room taken changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, replace
 

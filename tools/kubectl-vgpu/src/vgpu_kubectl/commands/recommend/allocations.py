@@ -1,7 +1,5 @@
 """Finds what each running container holds of a GPU, and assesses it by its usage. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

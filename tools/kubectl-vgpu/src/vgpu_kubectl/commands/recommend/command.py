@@ -1,7 +1,5 @@
 """`kubectl vgpu recommend`: prints each share or GPU that is too large, too tight or idle, and how to change it."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """Compares one share or device with its usage history. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import StrEnum
 

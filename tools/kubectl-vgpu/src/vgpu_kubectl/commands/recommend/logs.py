@@ -1,7 +1,5 @@
 """Corrects the needs of containers whose logs end with an out-of-memory error. A peak does not show a denied allocation."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace

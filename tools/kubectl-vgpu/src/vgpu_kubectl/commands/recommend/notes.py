@@ -1,7 +1,5 @@
 """The notes below the recommendations: what got no advice, and the risks of the advice. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

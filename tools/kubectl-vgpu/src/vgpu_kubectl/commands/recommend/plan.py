@@ -1,7 +1,5 @@
 """Turns the needs of a workload's shares and devices into recommendations. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Reads what running containers hold of GPUs, with their usage, grouped by the workload whose manifest sizes them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Plans the next step for a workload whose manifest is edited, but whose old pods still run."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from vgpu_kube.documents import Document

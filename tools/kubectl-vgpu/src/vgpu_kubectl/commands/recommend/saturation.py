@@ -1,7 +1,5 @@
 """Finds saturated GPUs beside idle ones, and plans the change that spreads their shares."""
 
-from __future__ import annotations
-
 import json
 import math
 import shlex

@@ -1,7 +1,5 @@
 """Prints the actions below the table. Those with the same effect and risk share a heading, so each is explained once. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Formats the recommendations as tables: by pod, or for all namespaces by workload, with the totals. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

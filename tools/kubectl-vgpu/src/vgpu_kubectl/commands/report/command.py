@@ -1,7 +1,5 @@
 """`kubectl vgpu report`: reads the period, and sums it up."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections import defaultdict

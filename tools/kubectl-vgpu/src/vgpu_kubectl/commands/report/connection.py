@@ -1,7 +1,5 @@
 """Reaches the user's Prometheus: at a URL, or as a Service through the API server's proxy."""
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

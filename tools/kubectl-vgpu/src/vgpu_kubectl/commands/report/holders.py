@@ -1,7 +1,5 @@
 """Reads what each container held and used during one piece of the period, and the row to which it belongs."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """Reads a period from Prometheus, in pieces that stay within its limits."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace

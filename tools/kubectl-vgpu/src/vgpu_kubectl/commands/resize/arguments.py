@@ -1,7 +1,5 @@
 """Validates the command-line values of resize, attach and detach. Each function raises ArgumentTypeError."""
 
-from __future__ import annotations
-
 import re
 from argparse import ArgumentTypeError
 

@@ -1,7 +1,5 @@
 """Keeps a resize out of the memory that other containers have borrowed. A tenant sees only those of the same namespace."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """`kubectl vgpu resize`, `attach` and `detach`. Progress goes to stderr, and the result to stdout."""
 
-from __future__ import annotations
-
 import argparse
 import secrets
 import shlex

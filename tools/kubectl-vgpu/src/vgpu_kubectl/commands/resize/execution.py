@@ -3,8 +3,6 @@
 Until the first deletion, every failure rolls back. A pod's deletion cannot be undone, so from then on the node finishes alone.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Defers Ctrl-C, SIGTERM and SIGHUP to the next poll. An abandoned request could create its object after the rollback."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 A dry run checks each pod by itself, so it does not notice that two of them need the same room.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The self-test's second Job, on a node with GPU hotplug: start the probe without a GPU, attach one, wait for the results."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """`kubectl vgpu selftest`: runs a pod with a GPU, and checks that CUDA works and the pod's limits are enforced."""
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Reads what containers have borrowed, so that the self-test's share can avoid it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import partial
 

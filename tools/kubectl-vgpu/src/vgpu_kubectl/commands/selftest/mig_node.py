@@ -1,7 +1,5 @@
 """Reads dra-plugin's metrics for the checks of a node with MIG devices."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from vgpu_kubectl.commands.selftest.policy.check import Check

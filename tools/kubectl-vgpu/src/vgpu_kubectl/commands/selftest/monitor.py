@@ -1,7 +1,5 @@
 """Polls a node's monitor for the self-test, or the claim's status if the API server cannot reach the monitor."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from vgpu_kubectl.commands.selftest import offers

@@ -1,7 +1,5 @@
 """Reads which kinds of GPU a node or the cluster has, and the installed pod whose image runs the probe."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from vgpu_kube.documents import Document

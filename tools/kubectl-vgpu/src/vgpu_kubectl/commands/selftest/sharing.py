@@ -1,7 +1,5 @@
 """The self-test's further Jobs for a whole GPU: one whose claim configures MPS, and one whose claim sets a time slice."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Checks that a pod with the short form is admitted. The self-test's own pod has a claim, so it does not need the webhook."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Restricts the page to the browser that has the address with the key, and rejects requests from other sites. Pure."""
 
-from __future__ import annotations
-
 import hmac
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """`kubectl vgpu ui`: a live page on localhost that shows GPU allocation and usage."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -3,8 +3,6 @@
 Empty fields are omitted, because a large cluster has many thousands of allocations.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace

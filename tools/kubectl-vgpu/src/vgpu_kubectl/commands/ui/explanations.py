@@ -1,7 +1,5 @@
 """Keeps the explanations of pending pods between refreshes, because an evaluation visits every node."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

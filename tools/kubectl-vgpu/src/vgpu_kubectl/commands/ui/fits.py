@@ -1,7 +1,5 @@
 """Shares the evaluation of room between pods with equal requests, and for a while between refreshes. Pure."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from vgpu_kubectl.explain.unscheduled.pending import Fit

@@ -1,7 +1,5 @@
 """Caches the page's document for all open browser tabs. It is read only on request, and at a limited rate."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import time

@@ -1,7 +1,5 @@
 """Selects the pending pods that wait for a GPU, and explains them with the function of `why`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from vgpu_kube import fields

@@ -1,7 +1,5 @@
 """Reads the cluster for the page: allocations, usage, budgets and pending pods."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial

@@ -4,8 +4,6 @@ The URL has a secret key, and on Linux the connection's user is checked too. For
 rebinding.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

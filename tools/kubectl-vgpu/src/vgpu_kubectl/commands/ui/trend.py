@@ -1,7 +1,5 @@
 """The usage of GPUs in each of the last 60 minutes, in percent of their hardware. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Selects the monitors that each refresh queries, and caches their reports. The queries do not grow with the cluster."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace

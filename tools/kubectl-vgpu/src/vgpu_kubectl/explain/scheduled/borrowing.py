@@ -5,8 +5,6 @@ and 4Gi that no share has reserved, it can reach 5Gi. A need of 7Gi fails at the
 one of 3Gi only because another borrower had the memory. The advice has no commands, because each remedy recreates a pod.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import datetime, timedelta
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Explains a pod that has failed for good, from its status and from kubelet's Events. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from vgpu_kube import fields

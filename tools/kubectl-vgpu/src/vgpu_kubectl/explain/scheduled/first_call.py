@@ -3,8 +3,6 @@
 Nothing checks an image's NVIDIA_REQUIRE_CUDA before it starts, so only the log shows that the driver is too old.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

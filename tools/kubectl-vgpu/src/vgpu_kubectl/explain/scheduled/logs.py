@@ -1,7 +1,5 @@
 """Collects the causes in the logs of a pod's containers, and in the Events about their GPU memory."""
 
-from __future__ import annotations
-
 from vgpu_kube.documents import Document
 from vgpu_kubectl.explain.reasons import Cause, Reason, about
 from vgpu_kubectl.explain.scheduled.first_call import explain_old_driver, explain_signals

@@ -3,8 +3,6 @@
 Many programs survive a denied allocation without logging it, so this reads no log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Finds the faults of a scheduled pod's node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Collects the reasons of a pod that has a node, has finished, or is being deleted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 

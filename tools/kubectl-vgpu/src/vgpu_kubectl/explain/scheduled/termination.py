@@ -4,8 +4,6 @@ Source: kubelet stops the containers, unprepares the claims, and only then repor
 with a claim stays Terminating, and only a forced deletion ends it. That is offered only if nothing uses the claim any more.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta

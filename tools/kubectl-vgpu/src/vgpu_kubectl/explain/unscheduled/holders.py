@@ -1,7 +1,5 @@
 """Finds the pods that keep a pending pod from fitting. Every result is verified with the allocator. Pure."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass

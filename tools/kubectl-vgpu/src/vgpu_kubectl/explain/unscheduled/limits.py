@@ -1,7 +1,5 @@
 """Determines whether the GPU budget or a ResourceQuota of a namespace rejects a pod or its claims."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

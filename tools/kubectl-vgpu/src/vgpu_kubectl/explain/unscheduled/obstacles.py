@@ -1,7 +1,5 @@
 """Finds the causes that keep a pod pending whatever room the nodes have."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from vgpu_kube.documents import Document

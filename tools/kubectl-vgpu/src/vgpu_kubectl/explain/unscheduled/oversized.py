@@ -1,7 +1,5 @@
 """Determines whether a pod would fit if the shares in its way had the size that they use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from vgpu_kube.requests.asked import Kind

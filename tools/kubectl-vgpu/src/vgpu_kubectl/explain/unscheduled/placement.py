@@ -1,7 +1,5 @@
 """Determines whether a pod fits on a node, now or after other pods are deleted. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from decimal import Decimal

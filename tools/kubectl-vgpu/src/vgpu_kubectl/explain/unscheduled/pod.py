@@ -1,7 +1,5 @@
 """Collects the reasons of a pod without a node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

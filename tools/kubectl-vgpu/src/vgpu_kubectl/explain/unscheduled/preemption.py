@@ -1,7 +1,5 @@
 """Explains a pod's part in a preemption, from the holds and from what the controller writes into its namespace. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime, timedelta
 

@@ -1,7 +1,5 @@
 """Explains requests for extended resources: those of device plugins, the short form, and legacy resource names. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

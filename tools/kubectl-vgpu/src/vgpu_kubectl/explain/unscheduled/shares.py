@@ -3,8 +3,6 @@
 The scheduler reports all these cases as "cannot allocate all claims".
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Explains what keeps `why` from predicting the scheduler: permissions, selectors, and rules that it does not model. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vgpu_kube import fields

@@ -1,7 +1,5 @@
 """Explains a pod that admission has kept off the nodes that share GPUs, because it requests none. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vgpu_kube import fields

@@ -1,7 +1,5 @@
 """Applies DeviceTaintRules to the GPUs of the views. Their taints are not in the ResourceSlices. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

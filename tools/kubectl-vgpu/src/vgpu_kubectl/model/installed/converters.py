@@ -1,7 +1,5 @@
 """Determines why the webhook has not converted a pod's GPU limits to a claim. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

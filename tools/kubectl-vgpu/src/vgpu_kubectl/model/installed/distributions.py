@@ -6,8 +6,6 @@ Source of containerd's files: k3s-io/k3s pull request 13680; the page "Runtime" 
 microk8s-resources/wrappers/run-containerd-with-args.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from vgpu_kube import fields

@@ -3,8 +3,6 @@
 Such a tool undoes a direct change. With server-side apply, which Helm 4 uses, its next update fails with a conflict instead.
 """
 
-from __future__ import annotations
-
 import re
 
 from vgpu_kube.documents import Document

@@ -1,7 +1,5 @@
 """Finds the nodes outside the pool, such as those that keep NVIDIA's device plugin. Their lack of our pods is no fault."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ A `Remedy` has both forms, for kustomize and for Helm. A Helm release gets a `he
 which would undo the command, and a subchart, whose parent chart and its version are unknown.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Distinguishes the driver's pods, DaemonSets and Deployments from others in the same namespace. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from vgpu_kube import fields

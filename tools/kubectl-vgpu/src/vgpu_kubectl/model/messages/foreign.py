@@ -3,8 +3,6 @@
 A service cannot know how it was installed, so it names a component in both forms. It may also be of an older release.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Reads the usage that dra-plugin publishes in the status of ResourceClaims. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The conditions in the status of a pod or node. Pure."""
 
-from __future__ import annotations
-
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 

@@ -1,7 +1,5 @@
 """Explains the state of a pod's containers from the pod alone, so for any role: their GPUs' health and their last exits. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import NamedTuple

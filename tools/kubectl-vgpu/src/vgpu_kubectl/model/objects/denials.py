@@ -1,7 +1,5 @@
 """Reads a message with which the webhook denies a claim or a pod for its GPU budget. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

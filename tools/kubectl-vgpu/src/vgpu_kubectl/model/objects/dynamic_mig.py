@@ -3,8 +3,6 @@
 Its published placements overlap. They are possibilities, so their sizes are never added up.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The compute of a MIG device, which a ResourceSlice has only in the profile's name. Pure."""
 
-from __future__ import annotations
-
 from vgpu_kube import mig
 
 

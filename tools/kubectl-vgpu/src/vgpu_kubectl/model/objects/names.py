@@ -1,7 +1,5 @@
 """Validates the names of nodes and namespaces that the user gives. Each function raises ArgumentTypeError."""
 
-from __future__ import annotations
-
 import re
 from argparse import ArgumentTypeError
 

@@ -1,7 +1,5 @@
 """The extended resources of device-plugin: what nodes advertise and pods request. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from typing import NamedTuple

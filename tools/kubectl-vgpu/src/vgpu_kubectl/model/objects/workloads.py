@@ -1,7 +1,5 @@
 """What a pod's own fields say about its workload. Pure."""
 
-from __future__ import annotations
-
 import re
 
 from vgpu_kube import fields

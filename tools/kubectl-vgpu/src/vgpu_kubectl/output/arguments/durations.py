@@ -1,7 +1,5 @@
 """Durations on the command line, written as for Prometheus."""
 
-from __future__ import annotations
-
 import re
 from argparse import ArgumentTypeError
 

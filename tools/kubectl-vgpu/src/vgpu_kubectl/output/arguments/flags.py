@@ -1,7 +1,5 @@
 """The options that are passed on to kubectl."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Rewrites a command line in kubectl's free order to the order that argparse requires. Pure."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 

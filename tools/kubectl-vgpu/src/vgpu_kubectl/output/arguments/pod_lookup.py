@@ -1,7 +1,5 @@
 """Finds the namespace of the pod or workload that a command names."""
 
-from __future__ import annotations
-
 import argparse
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Parses references to pods, workloads and nodes in the forms that kubectl accepts. Pure."""
 
-from __future__ import annotations
-
 from argparse import ArgumentTypeError
 
 from vgpu_kubectl.model.objects import names

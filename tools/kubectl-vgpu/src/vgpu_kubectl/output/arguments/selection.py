@@ -1,7 +1,5 @@
 """Selects the GPUs that an argument of `top` or `who` refers to."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Iterable
 

@@ -1,7 +1,5 @@
 """The result of a command, as a document for scripts and as text for people."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 A terminal would run these as commands, for example to clear the screen or to write to the clipboard.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterable, Iterator

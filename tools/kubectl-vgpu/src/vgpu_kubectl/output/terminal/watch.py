@@ -1,7 +1,5 @@
 """Repeats a command and shows its result, until Ctrl-C."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import NoReturn

@@ -3,8 +3,6 @@
 DeviceTaintRules and a cordon exist only at the API server, so they are not known here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Reads the allocations of this node's GPUs from the claims/ tree alone, which also works while our services are down."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -8,8 +8,6 @@ Only SETTLING deletes pods, and no state leads back to it. So an attempt deletes
 cause a loop of deletions. docs/dev/preemption.md has the timeline.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from enum import Enum, auto

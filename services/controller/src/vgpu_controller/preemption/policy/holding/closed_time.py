@@ -7,8 +7,6 @@ The debt is kept for each priority, and counts only the taints for that priority
 priorities never delay a pod.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 

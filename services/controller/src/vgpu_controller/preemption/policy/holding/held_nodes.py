@@ -1,7 +1,5 @@
 """Decides which rules and which taint a node needs for the attempts on it, and when it may be tainted. It chooses no victims."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 
 from vgpu_controller.preemption.policy.holding.attempts import SETTLE_S, Attempt, State

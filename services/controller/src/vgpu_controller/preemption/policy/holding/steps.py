@@ -1,7 +1,5 @@
 """The steps that the planner decides on, and that the service applies."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from vgpu_controller.preemption.policy.objects import Pod

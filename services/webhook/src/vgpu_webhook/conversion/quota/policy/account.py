@@ -1,7 +1,5 @@
 """Whether one more pod fits into the ResourceQuotas of its namespace. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 

@@ -8,8 +8,6 @@ The short form is charged its total over all GPUs, whichever prefix the key has,
 Source: HAMi pkg/device/quota.go and pkg/scheduler/webhook.go.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

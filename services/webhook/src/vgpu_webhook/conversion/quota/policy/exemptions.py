@@ -3,8 +3,6 @@
 A policy cannot read the pod, so it exempts each generated claim with the conversion's label and request names.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

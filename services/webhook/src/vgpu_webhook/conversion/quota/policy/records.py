@@ -4,8 +4,6 @@ The pod's author can write that annotation and the names of the templates, and c
 claim shows what the pod gets. Its spec is immutable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from vgpu_kube import fields

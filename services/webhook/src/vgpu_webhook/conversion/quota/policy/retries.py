@@ -7,8 +7,6 @@ that all earlier requests have returned.
 Source: kubernetes pkg/controller, SlowStartInitialBatchSize.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Mapping
 

@@ -3,8 +3,6 @@
 Source: kubernetes pkg/quota/v1/evaluator/core/pods.go.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from vgpu_kube import fields

@@ -1,7 +1,5 @@
 """The nodes with their GPUs, claims and pods, kept up to date by the changes that watches report. It knows no hints. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ A hint counts against its node from the moment it is planned. Whenever that node
 A hint is written only when all waiting pods are planned, and it harms none of those without one.
 """
 
-from __future__ import annotations
-
 import heapq
 import json
 from collections import defaultdict, deque

@@ -3,8 +3,6 @@
 Source: kubernetes pkg/scheduler/schedule_one.go and framework/preemption/preemption.go
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from decimal import Decimal

@@ -3,8 +3,6 @@
 A hint prefers the GPU that a share fills best, even on a nearly empty node, which then stays in use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace

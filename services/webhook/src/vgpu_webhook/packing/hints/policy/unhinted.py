@@ -7,8 +7,6 @@ needs each node that its selectors, its tolerations and the node's size permit.
 Source: addGENominatedPods in kubernetes pkg/scheduler/framework/runtime/framework.go
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Iterable
 from dataclasses import dataclass, field

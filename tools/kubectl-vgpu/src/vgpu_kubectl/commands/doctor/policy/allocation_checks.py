@@ -1,7 +1,5 @@
 """Checks for GPUs that are allocated to pods, but that no container can use. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from datetime import datetime

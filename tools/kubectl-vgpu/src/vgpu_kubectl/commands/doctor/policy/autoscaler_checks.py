@@ -8,8 +8,6 @@ Cluster Autoscaler ignores DeviceTaintRules. It applies its scale-down threshold
 nvidia.com/gpu, and keeps the node of a resized pod.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Checks of cluster-wide state: the Kubernetes version, device classes, admission policies, quotas and leftover claims."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Checks of dynamic MIG: it requires GPUs in MIG mode, gpu-setup and the webhook. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Filters out dra-plugin's Events about nodes whose cause is resolved. An Event outlasts its cause by an hour. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from vgpu_kube import fields

@@ -1,7 +1,5 @@
 """Finds running pods whose claim was deleted or deallocated. They keep devices that Kubernetes considers free. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 

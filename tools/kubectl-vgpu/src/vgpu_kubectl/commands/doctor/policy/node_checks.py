@@ -1,7 +1,5 @@
 """Checks of the nodes: whether our services run there, what they report, and which GPUs are unschedulable."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 

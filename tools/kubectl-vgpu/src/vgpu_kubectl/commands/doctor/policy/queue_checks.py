@@ -1,7 +1,5 @@
 """Checks whether usage updates and Pending pods together approach what the scheduler can handle. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from vgpu_kube.documents import Document

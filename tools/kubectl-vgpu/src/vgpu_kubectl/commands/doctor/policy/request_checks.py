@@ -1,7 +1,5 @@
 """Checks for GPU requests that can never run: nothing serves their resource, or a queueing tool never admits them. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping

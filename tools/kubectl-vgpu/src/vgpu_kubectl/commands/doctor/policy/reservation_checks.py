@@ -1,7 +1,5 @@
 """Checks for GPUs that Kubernetes counts wrongly: in use after their claim's release, never released, or blocked. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Finds objects that have outlived their owner, as after a restore from a backup. Kubernetes deletes none of them. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Checks of second schedulers, whose DRA allocator can be older than the cluster's. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

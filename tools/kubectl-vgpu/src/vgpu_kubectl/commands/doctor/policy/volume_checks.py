@@ -1,7 +1,5 @@
 """Checks of our pods that lack a host directory. No container of theirs runs, so only Events and the Node show the reason."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Checks of the admission webhook. Most of its entries fail open, so an outage causes no error by itself."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Checks of the DaemonSets: whether they have their pods, and on which nodes these are expected."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from datetime import datetime, timedelta
 

@@ -8,8 +8,6 @@ A share counts while its container runs. A whole GPU, a MIG device or a share wi
 container, even one that never starts.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace

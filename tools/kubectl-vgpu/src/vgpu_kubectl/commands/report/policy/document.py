@@ -1,7 +1,5 @@
 """The report as `-o json` prints it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from vgpu_kubectl.commands.report.policy.charges import Row

@@ -1,7 +1,5 @@
 """Finds the times for which Prometheus lacks data, and why."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, pairwise

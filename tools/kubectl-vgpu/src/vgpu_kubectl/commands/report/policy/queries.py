@@ -5,8 +5,6 @@ that lacks the series thus counts as 0, and neither the scrape interval nor Prom
 a restarted monitor or a second Prometheus, raise both numbers alike.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Spans of time in Unix seconds, and their division into windows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Validates the self-test's command-line values. Each function raises ArgumentTypeError."""
 
-from __future__ import annotations
-
 from argparse import ArgumentTypeError
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Evaluates the attach probe's log: do CUDA and NVML skip closed device nodes, and is an attached GPU usable and limited?"""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vgpu_kubectl.commands.selftest.policy import cuda_checks

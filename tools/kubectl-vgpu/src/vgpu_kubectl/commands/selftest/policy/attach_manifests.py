@@ -1,7 +1,5 @@
 """The objects of the attach test. The probe's pod owns the extension and its companion, so they are deleted with the Job."""
 
-from __future__ import annotations
-
 from vgpu_kube.documents import Document
 from vgpu_kubectl.commands.selftest.policy import kinds, manifests
 from vgpu_kubectl.extensions import manifests as extensions

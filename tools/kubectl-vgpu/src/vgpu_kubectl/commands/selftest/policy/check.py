@@ -1,7 +1,5 @@
 """One line of the self-test's output."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal

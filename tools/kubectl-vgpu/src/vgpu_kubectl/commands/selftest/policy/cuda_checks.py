@@ -1,7 +1,5 @@
 """Evaluates the probe's log: does CUDA work, and is the memory limit enforced?"""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The kinds of GPU that the self-test can request: which ones are available, and how its pod and claim request each."""
 
-from __future__ import annotations
-
 from argparse import ArgumentTypeError
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The scheduler counts borrowed memory as free, and a process that needs it stops the borrower.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress

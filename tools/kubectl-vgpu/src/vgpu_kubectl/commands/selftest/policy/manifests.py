@@ -3,8 +3,6 @@
 The Job has a deadline and a TTL, and owns the claim. So Kubernetes deletes everything even if the client is killed.
 """
 
-from __future__ import annotations
-
 import re
 
 from vgpu_kube import fields

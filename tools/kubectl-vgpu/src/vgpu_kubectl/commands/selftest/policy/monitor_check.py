@@ -1,7 +1,5 @@
 """Compares the monitor's reading with what the probe's two processes hold."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from vgpu_kube.documents import Document

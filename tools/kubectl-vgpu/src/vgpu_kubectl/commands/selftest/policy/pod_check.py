@@ -1,7 +1,5 @@
 """Evaluates the status of the self-test's pod, and gives a remedy if the probe does not run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from vgpu_kube import fields

@@ -1,7 +1,5 @@
 """Decides whether the self-test's pod waits only because other pods hold the GPUs or fill their nodes. Pure."""
 
-from __future__ import annotations
-
 from vgpu_kube.scheduling.allocator import Undecided
 from vgpu_kubectl.explain.unscheduled.placement import NO_HOLDERS, Names, Placement
 from vgpu_kubectl.explain.unscheduled.tenant.scheduler_message import lacks_gpus, lacks_node_resources

@@ -6,8 +6,6 @@ Source: PyTorch c10/cuda/CUDACachingAllocator.cpp; XLA tsl/framework/bfc_allocat
 core/framework/op_kernel.cc; vLLM v1/core/kv_cache_utils.py; CuPy cuda/memory.pyx; the reports in their trackers.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable

@@ -7,8 +7,6 @@ llama.cpp ggml-cuda.cu and llama-context.cpp; Ollama llm/server.go and server/sc
 kvCacheManager.cpp and tllmBuffers.h; the reports in their trackers.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Explains to a container what others have left on its GPU: memory outside all shares, or a compute mode."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Advises on a share that is too small: the need, the room on its own GPU, who holds the rest, and the object to edit."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace

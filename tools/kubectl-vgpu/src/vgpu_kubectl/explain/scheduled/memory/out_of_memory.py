@@ -3,8 +3,6 @@
 `why` and `recommend` both take the error and the size from here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace

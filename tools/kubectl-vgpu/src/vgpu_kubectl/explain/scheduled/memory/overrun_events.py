@@ -3,8 +3,6 @@
 An Event outlasts its overrun by an hour. A moment is on the clock of the pod's node, like the times of Events and logs.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass

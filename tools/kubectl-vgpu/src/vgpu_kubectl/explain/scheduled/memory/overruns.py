@@ -1,7 +1,5 @@
 """Explains an overrun to the container that caused it, and to those that share its GPU. It names no other pod."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Finds a container's GPU share for `why`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Explains why a request with admin access waits. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vgpu_kube.requests.asked import Kind, RequestedDevices

@@ -1,7 +1,5 @@
 """Explains the memory that dra-plugin holds back for processes outside pods. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vgpu_kube.requests.asked import Kind

@@ -1,7 +1,5 @@
 """Explains the GPUs that are tainted because a device plugin has stopped or was removed. Pure."""
 
-from __future__ import annotations
-
 from vgpu_kube.scheduling.nodes import untolerated
 from vgpu_kubectl.explain.reasons import Cause, Reason
 from vgpu_kubectl.explain.unscheduled.placement import Placement

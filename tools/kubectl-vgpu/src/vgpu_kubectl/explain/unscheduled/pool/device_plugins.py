@@ -1,7 +1,5 @@
 """Names the cases in which a device plugin could serve a pod that the pool keeps waiting. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Suggests shares to a pod that waits for whole GPUs by `nvidia.com/gpu`. It subtracts GPU capacity, and checks no more. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vgpu_kube.pods.short_form import DEFAULT_CORES_PERCENT, GPU, MEMORY

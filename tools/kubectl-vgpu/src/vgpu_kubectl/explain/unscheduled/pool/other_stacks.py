@@ -3,8 +3,6 @@
 Source: the READMEs of volcano-vgpu-device-plugin and of Alibaba's gpushare-scheduler-extender, for their default units.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from vgpu_kube import fields

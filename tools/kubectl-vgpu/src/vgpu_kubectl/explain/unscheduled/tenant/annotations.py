@@ -1,7 +1,5 @@
 """Explains annotations with which other GPU stacks request a size, and which have no effect here. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Source: vgpu_webhook.budgets.policy.gangs
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

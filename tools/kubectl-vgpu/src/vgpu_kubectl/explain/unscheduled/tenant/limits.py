@@ -1,7 +1,5 @@
 """Explains a pod that the GPU budget or a ResourceQuota of its namespace blocks, and what would let it start. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """What a pod and its claims count against ResourceQuotas. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -3,8 +3,6 @@
 Without a `NamespaceView` that has remedies, as on the web page, there is no command.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ a command only if nothing is hidden, and no other pod is seen to wait that could
 with those pods: they may be waiting for the room that this rollout frees.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import shlex

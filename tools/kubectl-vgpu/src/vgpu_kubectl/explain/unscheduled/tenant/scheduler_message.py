@@ -3,8 +3,6 @@
 Source: Kubernetes, pkg/scheduler/framework: FitError, and the plugins DynamicResources, NodeResourcesFit and TaintToleration.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

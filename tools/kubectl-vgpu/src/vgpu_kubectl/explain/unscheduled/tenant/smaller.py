@@ -1,7 +1,5 @@
 """Determines whether a smaller share helps a pod that waits. It names none that its running replicas have outgrown. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain
 

@@ -1,7 +1,5 @@
 """Determines which tolerations a pod lacks to use a GPU node. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from vgpu_kube import fields

@@ -3,8 +3,6 @@
 Source: descheduler 0.36, removepodsviolatingnodetaints/node_taint.go. The chart's _preflight-descheduler.tpl has the same rules.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

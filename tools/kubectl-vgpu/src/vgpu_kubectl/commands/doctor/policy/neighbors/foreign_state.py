@@ -1,7 +1,5 @@
 """Checks of what others have left on the GPUs, from dra-plugin's metrics: memory outside all shares, and compute modes. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 The chart's _preflight-stacks.tpl has the same rules.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 

@@ -4,8 +4,6 @@ Our pods request no memory, so only CPU and the pod limit count.
 The chart has the same rules in _preflight-headroom.tpl, where it also knows the requests of the new version.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence

@@ -8,8 +8,6 @@ Karpenter tries one order of placement, and keeps a node whose shares do not fit
 order, so an evicted share can need a new node.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Finds the GPUs that a claim holds while another GPU stack can allocate them too. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 

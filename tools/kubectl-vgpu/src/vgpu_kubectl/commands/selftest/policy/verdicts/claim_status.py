@@ -4,8 +4,6 @@ dra-plugin reads the monitor through a Unix socket, so the status shows that the
 still runs its trials, and rarely afterwards. Its usage and process count therefore cannot be compared with the probe's.
 """
 
-from __future__ import annotations
-
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, mib, skipped
 from vgpu_kubectl.commands.selftest.policy.monitor_check import REMEDY
 from vgpu_kubectl.model.installed.workloads import OPEN_PORTS

@@ -1,7 +1,5 @@
 """Evaluates the launch rates under the compute limit, and reports the enforcement library's overhead."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, passed, skipped

@@ -1,7 +1,5 @@
 """Evaluates the probe's log for a whole GPU, a MIG device or an extended resource."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Evaluates the memory limit in the container's cgroup, which the GPU driver enforces without the library."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, mib, passed

@@ -1,7 +1,5 @@
 """Compares the monitor's MIG instances with the claims, while the self-test has a dynamic instance and afterwards."""
 
-from __future__ import annotations
-
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, mib, passed
 from vgpu_kubectl.commands.selftest.policy.monitor_check import REMEDY
 from vgpu_kubectl.model.cluster import Gpu

@@ -1,7 +1,5 @@
 """Validates what MIG needs on the node, from dra-plugin's metrics: a listener for XIDs, and a fast poll in gpu-setup."""
 
-from __future__ import annotations
-
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, passed, skipped
 from vgpu_kubectl.installation.samples import parse_samples
 from vgpu_state import driver

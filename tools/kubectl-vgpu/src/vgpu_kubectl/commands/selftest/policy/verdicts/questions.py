@@ -1,7 +1,5 @@
 """Evaluates the built-in library's assumptions that only a GPU can confirm. Only the `compute-` checks depend on time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, mib, passed, skipped

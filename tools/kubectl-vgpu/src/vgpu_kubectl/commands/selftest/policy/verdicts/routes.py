@@ -1,7 +1,5 @@
 """Evaluates the trials of one allocation route."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Evaluates the whole log of a share's probe: the basic steps, then the trials."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

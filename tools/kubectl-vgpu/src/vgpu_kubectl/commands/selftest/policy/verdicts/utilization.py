@@ -1,7 +1,5 @@
 """Evaluates whether the monitor reports utilization for the probe's short kernels."""
 
-from __future__ import annotations
-
 from vgpu_kubectl.commands.selftest.policy import monitor_check
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, passed, skipped
 from vgpu_kubectl.commands.selftest.policy.verdicts import remedies
