@@ -57,6 +57,6 @@ def paced(container: Container, native: Path) -> Callable[[int], Program]:
 def patient(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A file to preload, with which the library waits for registry's answer however slow the machine is."""
     file = tmp_path_factory.mktemp("patient") / "libpatient.so"
-    text = "int ppoll(); int poll(void *files, long count, int timeout) { return ppoll(files, count, 0L, 0L); }"
+    text = "int ppoll(...); int poll(void *files, long count, int timeout) { return ppoll(files, count, 0L, 0L); }"
     subprocess.run(["gcc", "-std=gnu23", "-shared", "-fPIC", "-o", file, "-xc", "-"], input=text, text=True, check=True)
     return file
