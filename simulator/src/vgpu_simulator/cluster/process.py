@@ -5,6 +5,7 @@ import signal
 import ssl
 import subprocess
 import time
+import urllib.error
 import urllib.request
 from pathlib import Path
 from typing import Protocol
@@ -106,5 +107,8 @@ class ClusterProcess:
         try:
             with urllib.request.urlopen(url, timeout=_PROBE_S, context=context) as answer:
                 return bool(answer.status == 200)
+        except urllib.error.HTTPError as exc:
+            exc.close()
+            return False
         except OSError:
             return False

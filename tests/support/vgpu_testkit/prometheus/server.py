@@ -70,7 +70,8 @@ class Prometheus:
             with urllib.request.urlopen(url, timeout=PATIENCE_S) as answer:
                 return json.load(answer)["data"]
         except urllib.error.HTTPError as exc:
-            raise PrometheusFailed(json.load(exc).get("error", str(exc))) from exc
+            with exc:
+                raise PrometheusFailed(json.load(exc).get("error", str(exc))) from exc
 
     def until(self, condition: Callable[[], object], what: str) -> None:
         """Returns when the condition holds.
