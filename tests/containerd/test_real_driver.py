@@ -47,8 +47,7 @@ DEVICES = pytest.mark.parametrize("device", ["vgpu-5", "gpu-5"])
 def version(services, containerd_process, native, tmp_path_factory):
     """Installs driver 535 on the node, and imports two images. One has the libcuda of 550 for forward compatibility."""
     users = [parts.cuda_runtime(), *(real_driver.library("535", name) for name in ("libcuda", "libGLX_nvidia"))]
-    needed = re.findall(r"(/lib\S+) \(0x", subprocess.run(["ldd", *users], check=True, capture_output=True, text=True).stdout)
-    files = {path: Path(path) for path in (*needed, "/sbin/ldconfig", "/etc/debian_version")}
+    files = real_driver.needed_libraries(*users) | {path: Path(path) for path in ("/sbin/ldconfig", "/etc/debian_version")}
     files |= {f"/bin/{name}": native / name for name in ("open-libraries", "cuda-version")}
     newer = real_driver.library("550", "libcuda")
     archive = tmp_path_factory.mktemp("images") / "image.tar"

@@ -158,9 +158,8 @@ def test_without_the_hook_a_cuda_image_loads_the_hosts_driver_although_its_cache
     host, image = Driver(tmp_path / "node", native, "550", "lib64"), tmp_path / "image"
     (host.root / "usr/bin/nvidia-cdi-hook").unlink()
     older = real_driver.library("535", "libcuda")
-    needed = re.findall(r"(/lib\S+) \(0x", subprocess.check_output(["ldd", older], text=True))
     programs = {f"/bin/{name}": native / name for name in ("open-libraries", "cuda-version")}
-    place(image, {**{path: path for path in needed}, **programs, f"/usr/local/cuda/compat/{older.name}": older})
+    place(image, {**real_driver.needed_libraries(older), **programs, f"/usr/local/cuda/compat/{older.name}": older})
     (image / "etc").mkdir()
     subprocess.run(["/sbin/ldconfig", "-r", image, "/usr/local/cuda/compat"], check=True)
     place(image, {mount["containerPath"]: mount["hostPath"] for mount in host.ours(capabilities)["mounts"]})

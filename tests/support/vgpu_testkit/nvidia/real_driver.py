@@ -1,7 +1,9 @@
 """Puts NVIDIA's real driver files and hook on a fake node. Only NVML stays the mock: the real one needs the kernel driver."""
 
 import os
+import re
 import shutil
+import subprocess
 from pathlib import Path
 
 from vgpu_simulator.node.folders import Node
@@ -46,3 +48,9 @@ def link_or_copy(source: str, destination: str) -> None:
         os.link(source, destination)
     except OSError:  # another file system
         shutil.copy(source, destination)
+
+
+def needed_libraries(*files: Path) -> dict[str, Path]:
+    """The host's libraries that these files need, by their paths in an image. Its loader knows only the standard folders."""
+    found = re.findall(r"(/\S+) \(0x", subprocess.check_output(["ldd", *files], text=True))
+    return {path if path.startswith("/lib") else f"/lib/{Path(path).name}": Path(path) for path in found}
