@@ -28,12 +28,11 @@ from vgpu_testkit.cluster.shell import paste
 from vgpu_testkit.cluster.vgpu import releases
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS
 from vgpu_testkit.node.topologies import HGX_H100
-from vgpu_testkit.nvidia import parts
+from vgpu_testkit.nvidia import parts, real_driver
 
 GPU = "nvidia.com/gpu"
 OTHER_NODE = "node-b"
 DAEMON_SETS = "/apis/apps/v1/namespaces/kube-system/daemonsets"
-_C_LIBRARY = ("/lib64/ld-linux-x86-64.so.2", "/lib/x86_64-linux-gnu/libc.so.6")
 _SAMPLE_S = 0.5
 
 
@@ -156,7 +155,8 @@ def write_plugin_image(archive: Path, config: Object) -> Object:
     daemon_set: Object = yaml.safe_load((parts.device_plugin_dir() / "nvidia-device-plugin.yml").read_text())
     pod = daemon_set["spec"]["template"]["spec"]
     (container,) = pod["containers"]
-    files = {path: Path(path) for path in _C_LIBRARY} | {"/bin/plugin": parts.device_plugin_dir() / "nvidia-device-plugin"}
+    program = parts.device_plugin_dir() / "nvidia-device-plugin"
+    files = real_driver.needed_libraries(program) | {"/bin/plugin": program}
     image.write_image(archive, name=container["image"], files=files | {"/etc/plugin.json": json.dumps(config).encode()})
     container["command"] = ["/bin/plugin", "--config-file=/etc/plugin.json"]
     # On a real node, NVIDIA's container runtime adds NVML.
