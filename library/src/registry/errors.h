@@ -3,6 +3,5 @@
 
 #include <stddef.h>
 
-/* `headers` is the payload of the HEADERS frame that ends the call. Returns the reason, or nullptr if the error is no rejection.
- */
+/* `headers` is the payload of the HEADERS frame that ends the call. Returns nullptr if the error is no rejection. */
 const char *errors_rejection_in(const unsigned char *headers, size_t length);
