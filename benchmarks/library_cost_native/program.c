@@ -25,7 +25,7 @@ static void *driver, *kernel;
 static uint64_t result;
 
 /* Finds a function as the CUDA runtime does. */
-static int (*lookup(const char *name))()
+static int (*lookup(const char *name))(...)
 {
     int (*function)(...) = NULL;
     CALL(find, name, &function, 12000, (uint64_t)0, NULL);
