@@ -35,7 +35,7 @@ spec:
     why a pod is Pending, resizes shares, and checks the installation.
     On Windows, install it in WSL.
   caveats: |
-    This plugin requires Python 3.14 or newer as python3 on your PATH.
+    This plugin requires Python 3.14 or newer on your PATH.
     For shell completion, run:
       ln -s kubectl-vgpu "\${KREW_ROOT:-\$HOME/.krew}/bin/kubectl_complete-vgpu"
   platforms:
