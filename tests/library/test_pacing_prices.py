@@ -81,12 +81,13 @@ def test_an_updated_graph_gets_a_new_price(paced, before_ms, after_ms, count):
     assert 29 <= paced(30)(scenario) <= 40  # the first 200 ms of debt and the last launches are free
 
 
-def test_hundreds_of_shapes_keep_their_prices(container, paced):
+def test_over_a_thousand_shapes_keep_their_prices(container, paced):
+    """Their places in the table depend on the function's address, which differs in each run."""
     preload_source(container, OBSERVER)
     scenario = """
         spin, observer = kernel(0.02), ctypes.CDLL(None)
         def launch_all():
-            for blocks in range(1, 501):
+            for blocks in range(1, 1501):
                 call("cuLaunchKernel", spin._function, blocks, 1, 1, 1, 1, 1, 0, 0, spin._parameters, 0)
         launch_all()
         observer.clear_calls()

@@ -36,8 +36,9 @@ enum { DOUBTFUL_GROWTH = 4 };
 /* A program may change its graph before every launch. If each change dropped the shortest time, waits would be charged. */
 #define KEPT_NS (20 * SECOND_NS)
 
-/* A shape may take any of this many places, so that the shapes of a program's loop do not replace each other. */
-enum { PLACES = 8 };
+/* A shape takes the first empty one of this many places. Taken places form runs, and a run of this length is rare until the table
+ * is half full. So the shapes of a program's loop do not replace each other. */
+enum { PLACES = 64 };
 
 /* The multiplier is 2^64 divided by the golden ratio. The shift brings its best bits to the end that indexes the table. */
 static uint64_t mix(uint64_t key, uint64_t value)
@@ -69,12 +70,13 @@ static uint64_t draw(struct prices *prices, uint64_t count)
     return (prices->random >> 33) % count;
 }
 
-/* Searches the places of `key` for a shape with the key `wanted`. */
-static struct shape *search(struct prices *prices, uint64_t key, uint64_t wanted)
+/* Returns the place of `key`, or else its first empty one, or else nullptr. No place becomes empty again, so the key cannot be
+ * behind an empty one. */
+static struct shape *search(struct prices *prices, uint64_t key)
 {
     for (uint64_t place = 0; place < PLACES; place++) {
         struct shape *shape = &prices->shapes[(key + place) % SHAPES];
-        if (shape->key == wanted)
+        if (shape->key == key || shape->key == 0)
             return shape;
     }
     return nullptr;
@@ -82,12 +84,13 @@ static struct shape *search(struct prices *prices, uint64_t key, uint64_t wanted
 
 struct shape *prices_find(struct prices *prices, uint64_t key)
 {
-    return search(prices, key, key);
+    struct shape *shape = search(prices, key);
+    return shape != nullptr && shape->key == key ? shape : nullptr;
 }
 
 struct shape *prices_add(struct prices *prices, uint64_t key)
 {
-    struct shape *shape = search(prices, key, 0);
+    struct shape *shape = search(prices, key);
     if (shape == nullptr)
         shape = &prices->shapes[(key + draw(prices, PLACES)) % SHAPES];
     *shape = (struct shape){.key = key};
