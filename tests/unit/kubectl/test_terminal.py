@@ -8,6 +8,7 @@ from contextlib import suppress
 
 import pytest
 
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.kubectl.in_process import opened_api
 from vgpu_testkit.kubectl.terminal import Terminal
 
@@ -62,13 +63,19 @@ def test_a_long_list_shows_progress_only_on_a_terminal_and_erases_it(
 
 def test_only_queries_of_many_nodes_report_progress(terminal: Terminal) -> None:
     shown: list[str] = []
+
+    def query(node: str) -> None:
+        if node == "node-0":
+            wait_until(lambda: "Querying nodes: 32 of 33 ..." in shown, "the others are counted")
+
     with opened_api(terminal) as api:
         api.show_progress = shown.append
         api.run_concurrently(str.upper, ["a", "b"], within_s=60)
-        answers = api.run_concurrently(str.upper, [f"node-{number}" for number in range(33)], within_s=60)
+        answers = api.run_concurrently(query, [f"node-{number}" for number in range(33)], within_s=60)
 
-    assert (len(answers), len(shown)) == (33, 34)
-    assert (shown[0], *shown[-2:]) == ("Querying nodes: 1 of 33 ...", "Querying nodes: 33 of 33 ...", "")
+    assert len(answers) == 33
+    assert list(dict.fromkeys(shown))[-3:] == ["Querying nodes: 32 of 33 ...", "Querying nodes: 33 of 33 ...", ""]
+    assert not any(" of 2 " in line for line in shown)
 
 
 @pytest.mark.parametrize("program", ["kubectl-vgpu", "vgpuctl"])

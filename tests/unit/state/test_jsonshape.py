@@ -25,3 +25,14 @@ def test_document_of_the_expected_schema_is_returned_whole():
 def test_other_content_is_rejected(raw, message):
     with pytest.raises(jsonshape.ShapeError, match=message):
         jsonshape.parse_versioned(raw, schema=1)
+
+
+@pytest.mark.parametrize("value", [None, 0, 2**64 - 1])
+def test_optional_whole_number_is_returned(value):
+    assert jsonshape.whole_or_none({"size": value}, "size") == value
+
+
+@pytest.mark.parametrize("value", [-1, 2**64, True, 1.0, "1"])
+def test_optional_whole_number_is_checked(value):
+    with pytest.raises(jsonshape.FieldError, match="field size is"):
+        jsonshape.whole_or_none({"size": value}, "size")

@@ -39,7 +39,8 @@ def parse_versioned(raw: bytes, *, schema: int) -> Mapping[str, Any]:
 
 
 def text(doc: Mapping[str, Any], field: str) -> str:
-    return _typed(doc, field, str, "a string")
+    value = doc.get(field)
+    return value if type(value) is str else _typed(doc, field, str, "a string")
 
 
 def whole(doc: Mapping[str, Any], field: str) -> int:
@@ -54,7 +55,10 @@ def whole(doc: Mapping[str, Any], field: str) -> int:
 
 def whole_or_none(doc: Mapping[str, Any], field: str) -> int | None:
     """None if the field is null or missing."""
-    return None if doc.get(field) is None else whole(doc, field)
+    value = doc.get(field)
+    if value is None or (type(value) is int and 0 <= value <= _MOST):  # The usage of a large cluster has 200 000 of these.
+        return value
+    return whole(doc, field)
 
 
 def flag(doc: Mapping[str, Any], field: str) -> bool:

@@ -27,6 +27,7 @@ from vgpu_state.usage import NodeUsage
 
 _MONITORS = "app.kubernetes.io/name=vgpu-manager,app.kubernetes.io/component=monitor"
 _QUERY_TIMEOUT_S = 1.0
+_MAX_SINGLE_LOOKUPS = 200  # A lookup doubles a node's requests. With more of them, monitors would miss the deadline.
 _MAX_NAMED = 5
 _NO_ROUTE = "error trying to reach service"  # Source: k8s.io/apimachinery, pkg/util/proxy/transport.go
 _NOT_RESPONDING = "the monitor is not responding"
@@ -169,10 +170,11 @@ def read_faults(api: Api, pods: Iterable[Document]) -> dict[str, str]:
 
 def read_use(api: Api, node: str, *, timeout_s: float, namespace: str = "") -> NodeUsage | NoUsage:
     """Returns a node's usage, or the reason why it is unknown."""
-    return _query_monitor(api, partial(pods_on, api, labels=_MONITORS, namespace=namespace), node, timeout_s=timeout_s)
+    monitors_on = partial(pods_on, api, labels=_MONITORS, namespace=namespace)
+    return _decode_response(node, _query_monitor(api, monitors_on, node, timeout_s=timeout_s))
 
 
-def _query_monitor(api: Api, monitors_on: Callable[[str], list[Document]], node: str, *, timeout_s: float) -> NodeUsage | NoUsage:
+def _query_monitor(api: Api, monitors_on: Callable[[str], list[Document]], node: str, *, timeout_s: float) -> bytes | NoUsage:
     try:
         monitors = monitors_on(node)
         if not monitors:
@@ -180,13 +182,20 @@ def _query_monitor(api: Api, monitors_on: Callable[[str], list[Document]], node:
         paths = [path for pod in monitors for name, path in http_endpoints(pod, usage.PATH) if name == "monitor"]
         if not paths:
             return NoUsage("the monitor is not running", "see `kubectl vgpu doctor`")
-        use = usage.decode_usage(api.read(paths[-1], timeout_s=timeout_s))
+        return api.read(paths[-1], timeout_s=timeout_s)
     except Forbidden:
         return _FORBIDDEN
     except ApiFailed as failure:
         # A firewall that drops packets causes a timeout.
         is_network_failure = isinstance(failure, TimedOut | GatewayTimeout) or _NO_ROUTE in str(failure)
         return NoUsage(_NOT_RESPONDING, error=str(failure), is_network_failure=is_network_failure)
+
+
+def _decode_response(node: str, response: bytes | NoUsage) -> NodeUsage | NoUsage:
+    if isinstance(response, NoUsage):
+        return response
+    try:
+        use = usage.decode_usage(response)
     except ShapeError as fault:
         return NoUsage(f"the monitor has an incompatible version: {fault}")
     return use if use.node == node else NoUsage("the monitor reports a different node")
@@ -194,18 +203,19 @@ def _query_monitor(api: Api, monitors_on: Callable[[str], list[Document]], node:
 
 def _query_monitors(api: Api, nodes: Sequence[str]) -> dict[str, NodeUsage | NoUsage]:
     try:
-        monitors_on = _find_monitors(api, find_installation(api))
+        monitors_on = _find_monitors(api, find_installation(api), len(nodes))
     except ApiFailed as failure:
         return dict.fromkeys(nodes, _FORBIDDEN if isinstance(failure, Forbidden) else NoUsage(str(failure)))
     results = api.run_concurrently(
         partial(_query_monitor, api, monitors_on, timeout_s=_QUERY_TIMEOUT_S), nodes, within_s=_QUERY_TIMEOUT_S
     )
-    return {node: results.get(node, _TIMED_OUT) for node in nodes}
+    # Decoding in the threads would use up the time that the monitors have.
+    return {node: _decode_response(node, results.get(node, _TIMED_OUT)) for node in nodes}
 
 
-def _find_monitors(api: Api, namespace: str) -> Callable[[str], list[Document]]:
-    """Returns a function that finds a node's monitor pods. A command that runs once needs only a few, so it does not list all."""
-    if not api.is_watching:
+def _find_monitors(api: Api, namespace: str, node_count: int) -> Callable[[str], list[Document]]:
+    """Returns a function that finds a node's monitor pods. For a few nodes, a command that runs once does not list all."""
+    if node_count <= _MAX_SINGLE_LOOKUPS and not api.is_watching:
         return partial(pods_on, api, labels=_MONITORS, namespace=namespace)
     by_node: defaultdict[str, list[Document]] = defaultdict(list)
     for pod in filter(is_ours, filter(is_active, api.read_each("pods", whole, namespace=namespace, labelSelector=_MONITORS))):

@@ -5,8 +5,8 @@ import os
 import shutil
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor, as_completed
-from contextlib import closing, contextmanager, suppress
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import closing, contextmanager
 from copy import copy
 from datetime import datetime
 from functools import cached_property, partial
@@ -31,6 +31,7 @@ _MAX_POD_BYTES = 8 << 20
 _REQUEST_TIMEOUT_S = 30.0
 _WATCH_S = 60  # A connection that was lost silently is noticed only after its watch should have ended.
 _CONCURRENCY = 32
+_PROGRESS_S = 0.1
 
 
 def without_secrets(flags: Sequence[str]) -> tuple[str, ...]:
@@ -247,18 +248,17 @@ class Api:
         It may use only `read` and `get`.
         """
         futures = {name: self._threads.submit(request, name) for name in names}
-        done = set()
+        pending, deadline_s = set(futures.values()), time.monotonic() + within_s
         show = self.show_progress if len(futures) > _CONCURRENCY else lambda _: None
         try:
-            with suppress(TimeoutError):
-                for future in as_completed(futures.values(), timeout=within_s):
-                    done.add(future)
-                    show(f"Querying nodes: {len(done):,} of {len(futures):,} ...")
+            while pending and (left_s := deadline_s - time.monotonic()) > 0:
+                pending = wait(pending, timeout=min(left_s, _PROGRESS_S)).not_done
+                show(f"Querying nodes: {len(futures) - len(pending):,} of {len(futures):,} ...")
         finally:
             show("")
-        for future in futures.values():
+        for future in pending:
             future.cancel()
-        return {name: future.result() for name, future in futures.items() if future in done}
+        return {name: future.result() for name, future in futures.items() if future not in pending}
 
     def list_everywhere(self, resource: str, **selectors: str) -> Iterator[Document]:
         """Returns the objects of all namespaces, or of the user's if they may list no others. An unknown resource has no objects.
