@@ -5,14 +5,13 @@ In a large cluster, one process would take too long. So several processes parse 
 
 import gc
 import json
-import multiprocessing
 import os
 import re
 import signal
 import zlib
 from collections import deque
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future, ProcessPoolExecutor
+from concurrent.futures import Executor, Future
 from contextlib import contextmanager
 from threading import Lock
 from typing import NamedTuple
@@ -80,7 +79,7 @@ class PageParserPool:
     """A pool of processes that parse pages. It starts only when a list has more than one page."""
 
     def __init__(self) -> None:
-        self._processes: ProcessPoolExecutor | None = None
+        self._processes: Executor | None = None
         self._lock = Lock()
 
     def read[Part](self, read: Callable[[bytes], Part], pages: Iterator[Page]) -> Iterator[Part]:
@@ -104,10 +103,13 @@ class PageParserPool:
             if self._processes:
                 self._processes.shutdown(cancel_futures=True)
 
-    def _pool(self) -> ProcessPoolExecutor:
+    def _pool(self) -> Executor:
         """Returns the pool. It is created on first use, because even an idle pool starts multiprocessing's resource tracker."""
         with self._lock:
             if self._processes is None:
+                import multiprocessing
+                from concurrent.futures import ProcessPoolExecutor
+
                 spawning = multiprocessing.get_context("spawn")  # a fork would copy the locks of our threads
                 self._processes = ProcessPoolExecutor(_PROCESSES, spawning, initializer=_prepare_process)
             return self._processes
