@@ -7,7 +7,7 @@ import re
 import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from itertools import accumulate
+from itertools import accumulate, groupby
 from math import ceil
 
 from rich.console import Console, ConsoleOptions, Group, RenderableType
@@ -40,9 +40,14 @@ def show_progress(text: str) -> None:
 
 def print_all(console: Console, renderables: Iterable[RenderableType]) -> None:
     """Prints each item on its own lines, without trailing spaces. Only the terminal breaks a name, a command or a row."""
-    soft_wrap = not console.is_terminal
-    items = renderables if soft_wrap else (_wrapped(item, console.width) for item in renderables)
-    console.print(*map(_Trimmed, items), soft_wrap=soft_wrap, crop=False)
+    width = console.width if console.is_terminal else None
+    items: list[RenderableType] = []
+    for is_text, run in groupby(renderables, key=lambda item: isinstance(item, str)):
+        if is_text:  # rich is slow for each item, and a large cluster has thousands of sentences
+            items.append(_wrapped("\n".join(map(str, run)), width))
+        else:
+            items += map(_Trimmed, run)
+    console.print(*items, soft_wrap=not console.is_terminal, crop=False)
 
 
 def print_screen(console: Console, renderables: Iterable[RenderableType]) -> None:
@@ -69,13 +74,14 @@ class Printer(Console):
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterator[Segment]:
         for segment in super().render(renderable, options):
-            yield segment if segment.control else segment._replace(text=printable(with_urls(segment.text)))
+            yield segment if segment.control else Segment(printable(with_urls(segment.text)), segment.style)
 
 
-def _wrapped(item: RenderableType, width: int) -> RenderableType:
-    if isinstance(item, str):
-        return Segments([Segment(f"{line}\n") for line in wrap(with_urls(item), width)])
-    return item
+def _wrapped(item: RenderableType, width: int | None) -> RenderableType:
+    if not isinstance(item, str):
+        return item
+    lines = wrap(with_urls(item), width) if width else item.split("\n")
+    return Segments([Segment("".join(f"{line.rstrip()}\n" for line in lines))])
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,5 +95,5 @@ class _Trimmed:
             while line and not line[-1].text.rstrip():
                 line.pop()
             yield from line[:-1]
-            yield from (last._replace(text=last.text.rstrip()) for last in line[-1:])
+            yield from (Segment(last.text.rstrip(), last.style) for last in line[-1:])
             yield Segment.line()
