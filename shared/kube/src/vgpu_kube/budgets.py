@@ -7,6 +7,7 @@ A deferred claim, such as that of a pod with a scheduling gate, is charged nothi
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from typing import Protocol
 
 from vgpu_kube import fields, share_size
@@ -272,9 +273,15 @@ def _results(claim: Document) -> Iterator[Document]:
 def _allocated_amount(result: Document, gpus: GpuSizes) -> Amount | None:
     consumed = fields.consumed_capacity(result)
     if "memory" in consumed and "cores" in consumed:
-        memory, cores = (parse_quantity(str(consumed[name]), field=name) for name in ("memory", "cores"))
-        return Amount(memory_bytes=memory, cores_percent=cores, shares=1)
+        return _share_amount(str(consumed["memory"]), str(consumed["cores"]))
     return gpus.size(result["pool"], result["device"])
+
+
+@lru_cache(maxsize=256)  # a large cluster has few different sizes
+def _share_amount(memory: str, cores: str) -> Amount:
+    return Amount(
+        memory_bytes=parse_quantity(memory, field="memory"), cores_percent=parse_quantity(cores, field="cores"), shares=1
+    )
 
 
 def _largest_alternative(alternatives: Iterable[RequestedDevices], gpus: GpuSizes) -> Amount:

@@ -3,7 +3,9 @@
 import pytest
 
 from vgpu_kube.extension import config_entry
+from vgpu_kube.max_memory import MAX_MEMORY
 from vgpu_kubectl.extensions.target import Phase, read_target
+from vgpu_kubectl.model.sizes import Size
 from vgpu_kubectl.transport.errors import Rejected
 from vgpu_testkit.kubectl.documents import claim
 from vgpu_testkit.kubectl.resizing import extension_of_notebook, notebook
@@ -40,6 +42,19 @@ def test_hotplug_device_allows_attach_but_is_no_share(device, allows_attach, gpu
     target = read_target(notebook(), None, claims=[claim("small", "notebook", device=device)], pods=[])
 
     assert (target.allows_attach, [share.gpu for share in target.shares]) == (allows_attach, gpus)
+
+
+def test_two_claims_of_one_gpu_are_one_share_with_the_strictest_policy_and_the_largest_maximum():
+    pod = notebook()
+    pod["spec"]["resourceClaims"].append({"name": "more", "resourceClaimName": "more"})
+    pod["spec"]["containers"][0]["resources"]["claims"].append({"name": "more"})
+    claims = [claim(name, "notebook", device="vgpu-3", gib=4, cores=20) for name in ("small", "more")]
+    for own, policy, maximum in zip(claims, ("none", "balance"), ("12Gi", "6Gi"), strict=True):
+        own["metadata"]["annotations"] = {"nvidia.com/vgpu-compute-policy": policy, MAX_MEMORY: maximum}
+
+    (share,) = read_target(pod, None, claims=claims, pods=[]).shares
+
+    assert (share.own, share.policy, share.max_memory_bytes) == (Size(8 << 30, 40), "balance", 12 << 30)
 
 
 @pytest.mark.parametrize(

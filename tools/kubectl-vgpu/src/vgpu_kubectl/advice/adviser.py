@@ -114,16 +114,18 @@ class Adviser:
         self, need: Shortfall, room: GpuRoom | None, budget: Allowance | None
     ) -> tuple[GpuRoom | None, Allowance | None]:
         """Returns this replica's part of its GPU's room, and of the budget."""
+        if not self.growing[1:]:
+            return room, budget
         place = self.target.node, need.share.gpu
         least = max(round_up_to_mib(need.least_bytes or 0) - need.share.limit.memory_bytes, MIN_MEMORY_BYTES)
         if room:
-            among = max(self.growing.count(place), 1)
+            among = self.growing.count(place)
             free_bytes = portion(room.unlent.memory_bytes, among=among, least=least, offered=self.offered.get(place, 0))
             lent_bytes = room.free.memory_bytes - room.unlent.memory_bytes
             free = Size(free_bytes + lent_bytes, portion(room.free.cores_percent, among=among, least=1))
             room = replace(room, free=free, lent_bytes=lent_bytes)
         if budget:
-            among, offered = max(len(self.growing), 1), sum(self.offered.values())
+            among, offered = len(self.growing), sum(self.offered.values())
             budget = Allowance(
                 free_bytes=budget.free_bytes and portion(budget.free_bytes, among=among, least=least, offered=offered),
                 free_percent=budget.free_percent and portion(budget.free_percent, among=among, least=1),

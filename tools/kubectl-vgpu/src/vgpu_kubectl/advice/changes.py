@@ -102,8 +102,8 @@ def plan_change(
         capacities = _pairs({name.partition("/")[2]: amount for name, amount in wanted.items()})
         edit = f"use a copy of {' or '.join(_claim_sources(pod, container)) or 'its claim'} with {capacities}"
     command = _command(pod, controller, written, wanted) if MEMORY in _resources(written, "limits") else ""
-    change = plan_edit(pod, controller, _placed(edit, pod, controller), command)
-    return replace(change, shares_bytes=_new_shares(pod, {container: memory_bytes})) if memory_bytes else change
+    edited_bytes = {container: memory_bytes} if memory_bytes else {}
+    return _plan_edit(pod, controller, _placed(edit, pod, controller), command, _new_shares(pod, edited_bytes))
 
 
 def plan_share(
@@ -125,8 +125,7 @@ def plan_share(
         edit, is_settable = f"replace the use of {claim} by {_pairs(wanted)} in the limits of container {container}", False
     edit += _new_compute_limit(cores_percent)
     command = _command(pod, controller, written, wanted) if is_settable else ""
-    change = plan_edit(pod, controller, _placed(edit, pod, controller), command)
-    return replace(change, shares_bytes=_new_shares(pod, {container: memory_bytes}))
+    return _plan_edit(pod, controller, _placed(edit, pod, controller), command, _new_shares(pod, {container: memory_bytes}))
 
 
 def plan_whole_gpus(pod: Document, controller: Controller | None, container: str) -> LastingChange:
@@ -139,7 +138,7 @@ def plan_whole_gpus(pod: Document, controller: Controller | None, container: str
     edit = f"remove {' and '.join(f'`{name}`' for name in removed)} from the limits of container {container}"
     edit += f", and add {_pairs(added)}" if added else ""
     command = _command(pod, controller, written, dict.fromkeys(removed, "0") | added) if written else ""
-    return replace(plan_edit(pod, controller, _placed(edit, pod, controller), command), shares_bytes=())
+    return _plan_edit(pod, controller, _placed(edit, pod, controller), command, ())
 
 
 def plan_stop(pod: Document, controller: Controller | None) -> LastingChange:
@@ -159,6 +158,10 @@ def plan_edit(pod: Document, controller: Controller | None, edit: str, command: 
     It keeps the command only if a new pod that cannot start stops nothing, and if no tool manages the object. The advice for a
     pod that does not run has no command that changes its running siblings.
     """
+    return _plan_edit(pod, controller, edit, command, _new_shares(pod, {}))
+
+
+def _plan_edit(pod: Document, controller: Controller | None, edit: str, command: str, shares: tuple[int, ...]) -> LastingChange:
     risk = _restart_risk(pod, controller)
     changes_siblings = controller is not None and controller.kind != "CronJob" and controller.has_running_pods
     if risk or (changes_siblings and not is_running(pod)):
@@ -171,7 +174,7 @@ def plan_edit(pod: Document, controller: Controller | None, edit: str, command: 
         edit=edit,
         command=command,
         risks=(risk,) if risk else (),
-        shares_bytes=_new_shares(pod, {}),
+        shares_bytes=shares,
     ).for_object(controller.document if controller else pod)
 
 

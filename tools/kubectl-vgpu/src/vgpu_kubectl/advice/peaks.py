@@ -97,6 +97,7 @@ def is_measured(floor: RequestedTotals, lowered: RequestedTotals) -> bool:
 
 def least_size(peaks: Sequence[Peak]) -> sizes.Size:
     """Returns the peaks with their margin. If they are incomplete, that is only a lower bound of the need."""
-    memory_bytes = max((peak.memory_bytes for peak in peaks), default=0)
-    percent = max((peak.compute_percent or 0 for peak in peaks), default=0)
+    memory_bytes = percent = 0
+    for peak in peaks:
+        memory_bytes, percent = max(memory_bytes, peak.memory_bytes), max(percent, peak.compute_percent or 0)
     return sizes.Size(memory_bytes and sizes.shrunk_memory_bytes(memory_bytes), percent and sizes.fitting_cores_percent(percent))

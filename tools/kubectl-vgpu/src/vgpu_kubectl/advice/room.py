@@ -60,13 +60,15 @@ class GpuRoom:
 
     def for_growth_of(self, pod: str, container: str) -> GpuRoom:
         """Returns the room without the container's own loan, which its larger share replaces."""
-        loans = tuple(loan for loan in self.loans if (loan.pod, loan.container) != (pod, container))
-        return replace(self, loans=loans, lent_bytes=sum(loan.borrowed_bytes for loan in loans))
+        return self.with_loans(tuple(loan for loan in self.loans if (loan.pod, loan.container) != (pod, container)))
+
+    def with_loans(self, loans: tuple[Loan, ...]) -> GpuRoom:
+        return self if loans == self.loans else replace(self, loans=loans, lent_bytes=sum(loan.borrowed_bytes for loan in loans))
 
     @property
     def unlent(self) -> Size:
         """The free capacity that no borrower uses."""
-        return replace(self.free, memory_bytes=max(self.free.memory_bytes - self.lent_bytes, 0))
+        return Size(max(self.free.memory_bytes - self.lent_bytes, 0), self.free.cores_percent)
 
     def describe(self, own: str = "") -> list[str]:
         """Returns a clause for the free capacity, and others for what holds the rest. It omits the holder `own`."""
@@ -111,15 +113,17 @@ def read_room(gpu: Gpu, source: PublishedGpu | ClaimReading | None, *, is_exact:
         held_back_bytes = max(source.unscaled_bytes - total_bytes, 0)
     if total_bytes <= 0:
         return None
-    holders = Counter[str]()
+    holders: dict[str, int] = {}
     for holder in gpu.holders:
-        holders[holder.names[0]] += 0 if holder.has_admin_access else holder.memory_bytes
+        if holder.memory_bytes and not holder.has_admin_access:
+            name = holder.names[0]
+            holders[name] = holders.get(name, 0) + holder.memory_bytes
     free_bytes = _least(max(total_bytes - gpu.given_bytes, 0), free_bytes)
     return GpuRoom(
         node=gpu.node,
         gpu=gpu.number,
         free=Size(free_bytes, WHOLE_PERCENT if gpu.is_hidden else gpu.free_percent),
-        holders=+holders,
+        holders=holders,
         held_back_bytes=held_back_bytes,
         is_exact=is_exact,
         is_oversubscribed=is_oversubscribed(source),
@@ -131,9 +135,9 @@ def with_usage(room: GpuRoom, use: NodeUsage) -> GpuRoom:
 
     Only the node's monitor shows those. On an oversubscribed GPU, the shares' managed memory would look the same.
     """
-    parts = [part for container in use.containers for part in container.parts if part.device == f"vgpu-{room.gpu}"]
-    loans = read_loans(use, room.gpu)
-    room = replace(room, loans=loans, lent_bytes=sum(loan.borrowed_bytes for loan in loans))
+    device = f"vgpu-{room.gpu}"
+    parts = [part for container in use.containers for part in container.parts if part.device == device]
+    room = room.with_loans(read_loans(use, room.gpu))
     used_bytes = next((gpu.memory_used_bytes for gpu in use.gpus if gpu.number == room.gpu), None)
     if used_bytes is None or room.is_oversubscribed or use.unknown or any(part.memory_used_bytes is None for part in parts):
         return room
@@ -146,9 +150,12 @@ def with_usage(room: GpuRoom, use: NodeUsage) -> GpuRoom:
 
 def read_loans(use: NodeUsage, gpu: int) -> tuple[Loan, ...]:
     """Returns the current loans on a GPU of the node."""
-    parts = ((usage, part) for usage in use.containers for part in usage.parts if part.device == f"vgpu-{gpu}")
-    loans = (Loan(f"{usage.namespace}/{usage.pod}", usage.container, borrowed_bytes(part)) for usage, part in parts)
-    return tuple(loan for loan in loans if loan.borrowed_bytes)
+    return tuple(
+        Loan(f"{usage.namespace}/{usage.pod}", usage.container, amount_bytes)
+        for usage in use.containers
+        for part in usage.parts
+        if (amount_bytes := borrowed_bytes(part)) and part.device == f"vgpu-{gpu}"
+    )
 
 
 def borrowed_bytes(part: DeviceUsage) -> int:

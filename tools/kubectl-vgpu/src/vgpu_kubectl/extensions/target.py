@@ -2,8 +2,9 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
+from functools import lru_cache
 
 from vgpu_kube import fields
 from vgpu_kube.compute_policy import POLICY_ANNOTATION, read_policy
@@ -25,6 +26,9 @@ from vgpu_state.errors import MalformedInput
 _DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 _STRICTEST_FIRST = tuple(ComputePolicy)
 _ONLY_SHARES = "only shares can change, so recreate the pod with a claim of DeviceClass vgpu-manager"
+
+_Device = tuple[Document, Document]
+"""A claim, and one of its allocation results."""
 
 
 class Phase(Enum):
@@ -122,29 +126,22 @@ def read_target(pod: Document, container: str | None, *, claims: Sequence[Docume
     Raises:
         Rejected: the pod is not running, the container is unknown or ambiguous, or it has no share and has not opted in.
     """
-    check_running(pod)
-    by_name = {claim["metadata"]["name"]: claim for claim in claims}
-    own = {entry: by_name[name] for entry, name in claim_names(pod).items() if name in by_name}
-    if extended := next(filter(None, map(target_of_claim, own.values())), None):
-        raise Rejected(f"pod {pod['metadata']['name']} is a companion; name its target, pod {extended.pod.name}")
-    devices = {name: list(_devices(fields.claim_references(pod, spec), by_name)) for name, spec in containers_of(pod).items()}
-    container = _choose_container(pod, container, [name for name, allocated in devices.items() if allocated])
-    names = [result["device"] for _, result in devices[container]]
-    if not (names and all(name.startswith("vgpu-") for name in names)):
-        _check_devices(Target(pod=pod, container=container), names)
     added = list(filter(target_of_claim, claims))
-    extensions = tuple(read_extension(claim, pods) for claim in extension_claims(pod, container, added))
-    shares = tuple(_shares(devices[container], [extension for extension in extensions if extension.phase is Phase.ALLOCATED]))
-    allows_attach = driver.HOTPLUG_DEVICE in names
-    stale = tuple(read_extension(claim, pods) for claim in added if _is_for_namesake(claim, pod))
-    return Target(pod=pod, container=container, shares=shares, extensions=extensions, allows_attach=allows_attach, stale=stale)
+    devices = _devices_by_container(pod, claims, added)
+    container = _choose_container(pod, container, [name for name, allocated in devices.items() if allocated])
+    return _target(pod, container, devices[container], added, pods)
 
 
 def read_targets(pod: Document, *, claims: Sequence[Document], pods: Sequence[Document]) -> Iterator[Target]:
     """Yields the containers that `read_target` accepts. A companion and a pod that does not run have none."""
-    for container in containers_of(pod):
+    added = list(filter(target_of_claim, claims))
+    try:
+        by_container = _devices_by_container(pod, claims, added)
+    except Rejected:
+        return
+    for container, devices in by_container.items():
         with suppress(Rejected):
-            yield read_target(pod, container, claims=claims, pods=pods)
+            yield _target(pod, container, devices, added, pods)
 
 
 def check_running(pod: Document) -> None:
@@ -191,10 +188,29 @@ def _is_for_namesake(claim: Document, pod: Document) -> bool:
     return target is not None and target.pod.name == pod["metadata"]["name"] and target.pod.uid != pod["metadata"]["uid"]
 
 
-def _devices(
-    references: Sequence[tuple[str | None, str | None]], claims: Mapping[str, Document]
-) -> Iterator[tuple[Document, Document]]:
-    """Yields each allocation result that a container references, as a pair of its claim and the result."""
+def _devices_by_container(pod: Document, claims: Sequence[Document], added: Sequence[Document]) -> dict[str, list[_Device]]:
+    """Raises Rejected if the pod is not running, or is a companion. `added` are the extensions among the claims."""
+    check_running(pod)
+    for claim in added:
+        if claim["metadata"]["name"] in claim_names(pod).values() and (extended := target_of_claim(claim)):
+            raise Rejected(f"pod {pod['metadata']['name']} is a companion; name its target, pod {extended.pod.name}")
+    by_name = {claim["metadata"]["name"]: claim for claim in claims}
+    return {name: list(_devices(fields.claim_references(pod, spec), by_name)) for name, spec in containers_of(pod).items()}
+
+
+def _target(pod: Document, container: str, devices: list[_Device], added: Sequence[Document], pods: Sequence[Document]) -> Target:
+    names = [result["device"] for _, result in devices]
+    if not (names and all(name.startswith("vgpu-") for name in names)):
+        _check_devices(Target(pod=pod, container=container), names)
+    extensions = tuple(read_extension(claim, pods) for claim in extension_claims(pod, container, added))
+    shares = _shares(devices, [extension for extension in extensions if extension.phase is Phase.ALLOCATED])
+    allows_attach = driver.HOTPLUG_DEVICE in names
+    stale = tuple(read_extension(claim, pods) for claim in added if _is_for_namesake(claim, pod))
+    return Target(pod=pod, container=container, shares=shares, extensions=extensions, allows_attach=allows_attach, stale=stale)
+
+
+def _devices(references: Sequence[tuple[str | None, str | None]], claims: Mapping[str, Document]) -> Iterator[_Device]:
+    """Yields each device that a container references."""
     for name in dict.fromkeys(name for name, _ in references if name and name in claims):
         for result in allocation_results(claims[name]):
             if (name, None) in references or (name, result["request"].partition("/")[0]) in references:
@@ -231,27 +247,41 @@ def _check_devices(target: Target, devices: Sequence[str]) -> None:
         )
 
 
-def _shares(devices: Sequence[tuple[Document, Document]], extensions: Sequence[Extension]) -> Iterator[Share]:
-    numbers = {*(gpu_number(result["device"]) for _, result in devices), *(extension.gpu for extension in extensions)}
-    for gpu in sorted(number for number in numbers if number is not None):
-        own = [(claim, result) for claim, result in devices if gpu_number(result["device"]) == gpu]
-        requests = [_request(claim, result) for claim, result in own]
-        policies = [_policy(claim, request) for (claim, _), request in zip(own, requests, strict=True)]
-        yield Share(
-            gpu=gpu,
-            own=sum((_size(result) for _, result in own), ZERO),
-            extensions=tuple(extension for extension in extensions if extension.gpu == gpu),
-            policy=min(policies, key=_STRICTEST_FIRST.index, default=ComputePolicy.FIXED),
-            request=requests[0] if own else {},
-            max_memory_bytes=max(filter(None, (_maximum(claim) for claim, _ in own)), default=None),
-        )
+def _shares(devices: Sequence[_Device], extensions: Sequence[Extension]) -> tuple[Share, ...]:
+    shares: dict[int, Share] = {}
+    for claim, result in devices:
+        if (gpu := gpu_number(result["device"])) is not None:
+            request = _request(claim, result)
+            share = Share(
+                gpu=gpu, own=_size(result), policy=_policy(claim, request), request=request, max_memory_bytes=_maximum(claim)
+            )
+            shares[gpu] = _joined(shares[gpu], share) if gpu in shares else share
+    for extension in extensions:
+        if (gpu := extension.gpu) is not None:
+            share = shares.get(gpu) or Share(gpu=gpu)
+            shares[gpu] = replace(share, extensions=(*share.extensions, extension))
+    return tuple(shares[gpu] for gpu in sorted(shares))
+
+
+def _joined(first: Share, second: Share) -> Share:
+    """Returns the share of a container that has two devices on one GPU."""
+    return replace(
+        first,
+        own=first.own + second.own,
+        policy=min(first.policy, second.policy, key=_STRICTEST_FIRST.index),
+        max_memory_bytes=max(first.max_memory_bytes or 0, second.max_memory_bytes or 0) or None,
+    )
 
 
 def _policy(claim: Document, request: Document) -> ComputePolicy:
     if request.get("deviceClassName") == driver.MEMORY_ONLY_CLASS:
         return ComputePolicy.NONE
-    is_annotated = any(key.endswith(POLICY_ANNOTATION) for key in fields.annotations(claim))
-    return read_policy(JsonObject(doc=claim["metadata"]))[0] if is_annotated else ComputePolicy.FIXED
+    return _annotated_policy(tuple(item for item in fields.annotations(claim).items() if item[0].endswith(POLICY_ANNOTATION)))
+
+
+@lru_cache(maxsize=64)  # a large cluster has few different ones
+def _annotated_policy(annotations: tuple[tuple[str, str], ...]) -> ComputePolicy:
+    return read_policy(JsonObject(doc={"annotations": dict(annotations)}))[0]
 
 
 def _maximum(claim: Document) -> int | None:

@@ -4,7 +4,7 @@ Each action stands alone. It reserves nothing, because a resize that finds its r
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, replace
+from dataclasses import replace
 
 from vgpu_kube.pods.short_form import DEFAULT_CORES_PERCENT
 from vgpu_kubectl.advice import changes, risks
@@ -15,7 +15,7 @@ from vgpu_kubectl.advice.fractions import find_fraction
 from vgpu_kubectl.advice.keeping import plan_keeping, totals_to_keep
 from vgpu_kubectl.advice.suggestion import resize_command, workload_command
 from vgpu_kubectl.commands.recommend.allocations import ObservedAllocation
-from vgpu_kubectl.commands.recommend.plan import Action, Effect, Suggestion, Workload, as_action, plan_sizes
+from vgpu_kubectl.commands.recommend.plan import Action, Effect, Suggestion, Workload, as_action
 from vgpu_kubectl.commands.recommend.rollouts import plan_rollout
 from vgpu_kubectl.model.objects import plugin_resources
 from vgpu_kubectl.model.sizes import ZERO, Size, changed_totals
@@ -34,7 +34,7 @@ def plan_actions(workload: Workload, facts: Facts) -> Iterator[Sized]:
     A container that must grow in one replica shrinks in none, because its manifest has one size for all.
     """
     by_container: dict[str, list[Suggestion]] = {}
-    for suggestion in plan_sizes(workload):
+    for suggestion in workload.suggestions:
         by_container.setdefault(suggestion.held.target.container, []).append(suggestion)
     growing = [group for group in by_container.values() if any(map(_grows, group))]
     grown = [_plan_growth(group, workload, facts) for group in growing]
@@ -58,7 +58,10 @@ def plan_manifest(held: ObservedAllocation, controller: Controller | None, size:
     """Returns the change that gives the container's manifest this size."""
     pod, container = held.target.pod, held.target.container
     if held.target.shares:
-        return changes.plan_change(pod, controller, container, **asdict(changed_totals(held.share.limit_with([]), size)))
+        totals = changed_totals(held.share.limit_with([]), size)
+        return changes.plan_change(
+            pod, controller, container, memory_bytes=totals.memory_bytes, cores_percent=totals.cores_percent
+        )
     cores = None if size.cores_percent == DEFAULT_CORES_PERCENT else size.cores_percent
     return changes.plan_share(pod, controller, container, memory_bytes=size.memory_bytes, cores_percent=cores)
 

@@ -46,7 +46,8 @@ class PodAllocations:
     has_plugin_devices: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+# Not frozen, like `GpuHolder`: a large cluster has one for each share.
+@dataclass(slots=True, kw_only=True)
 class ObservedAllocation:
     """What a running container holds of one GPU. A whole GPU is a `share` of all its memory and compute.
 
@@ -71,7 +72,8 @@ class ObservedAllocation:
 
     @property
     def container_key(self) -> tuple[str, str, str]:
-        return self.target.pod["metadata"]["namespace"], self.target.name, self.target.container
+        metadata = self.target.pod["metadata"]
+        return metadata["namespace"], metadata["name"], self.target.container
 
 
 def find_pod_allocations(pods: Iterable[Document], claims: Iterable[Document]) -> Iterator[PodAllocations]:
@@ -103,13 +105,14 @@ def observe(
 ) -> Iterator[ObservedAllocation]:
     """Yields the pod's allocations with their needs. `node` is the usage of the pod's node, if known."""
     node_use = node or NodeUsage(node="", gpus=(), containers=())
-    running = tuple(usage for usage in node_use.containers if usage.pod_uid == holding.pod["metadata"]["uid"])
+    uid = holding.pod["metadata"]["uid"]
+    running = tuple(usage for usage in node_use.containers if usage.pod_uid == uid)
     node = NodeUsage(node=node_use.node, gpus=node_use.gpus, containers=running, unknown=node_use.unknown)
     for target in holding.targets:
         uses = usage_of([node], holding.pod, target.container)
         last_uses = usage_of([node_use], holding.pod, target.container) if node_use.exited else uses
         for share in target.shares:
-            use, last_use = uses.get(f"vgpu-{share.gpu}"), last_uses.get(f"vgpu-{share.gpu}")
+            use, last_use = uses.get(device := f"vgpu-{share.gpu}"), last_uses.get(device)
             gpu_bytes = gpu_bytes_of(last_use, node.gpus) if last_use else None
             has_managed_memory = is_oversubscribed(holding.pod, share.gpu)
             need = assess(share, use, min_observed_s=min_observed_s, gpu_bytes=gpu_bytes, is_oversubscribed=has_managed_memory)

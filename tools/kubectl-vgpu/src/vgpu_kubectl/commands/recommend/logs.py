@@ -9,7 +9,7 @@ from vgpu_kube import fields
 from vgpu_kubectl.commands.recommend.allocations import Kind, ObservedAllocation
 from vgpu_kubectl.commands.recommend.findings import has_borrowed, is_full
 from vgpu_kubectl.commands.recommend.notes import MAX_LOGS
-from vgpu_kubectl.commands.recommend.plan import Workload, plan_sizes
+from vgpu_kubectl.commands.recommend.plan import Workload
 from vgpu_kubectl.explain.scheduled.memory.cuda_errors import OutOfMemory
 from vgpu_kubectl.explain.scheduled.memory.out_of_memory import container_status, plan_share_bytes, read_error
 from vgpu_kubectl.explain.scheduled.memory.overruns import exceeds_share, read_history
@@ -45,9 +45,15 @@ def with_logs(api: Api, workloads: Sequence[Workload]) -> list[Workload]:
         if not isinstance(error, ApiFailed)
     }
     return [
-        replace(workload, allocations=list(_corrected(workload.allocations, errors))) if of_workload else workload
+        _with_errors(workload, errors) if of_workload else workload
         for workload, of_workload in zip(workloads, candidates, strict=True)
     ]
+
+
+def _with_errors(workload: Workload, errors: Mapping[_Key, OutOfMemory | None]) -> Workload:
+    """Returns the corrected workload. One that is unchanged keeps the suggestions that it has computed."""
+    allocations = list(_corrected(workload.allocations, errors))
+    return workload if allocations == workload.allocations else replace(workload, allocations=allocations)
 
 
 def _checked_for_overrun(api: Api, observed: ObservedAllocation, error: OutOfMemory) -> OutOfMemory:
@@ -67,7 +73,7 @@ def _candidates(workload: Workload) -> Iterator[tuple[tuple[bool, bool, int, int
     Any replica's error decides for all, so those without advice are candidates too.
     """
     freed: defaultdict[str, int] = defaultdict(int)
-    for held, size, _ in plan_sizes(workload):
+    for held, size, _ in workload.suggestions:
         if saved := held.share.limit.memory_bytes - size.memory_bytes:
             freed[held.target.container] += max(saved, 0)
     relevant = (

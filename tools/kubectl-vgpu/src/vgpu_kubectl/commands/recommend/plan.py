@@ -39,7 +39,7 @@ class Workload:
 
     @property
     def namespace(self) -> str:
-        return self.allocations[0].container_key[0]
+        return self.allocations[0].target.namespace
 
     @cached_property
     def replicas(self) -> Replicas:
@@ -54,11 +54,12 @@ class Workload:
         return has_outgrown(held.share, held.use.memory_peak_bytes, written_bytes)
 
     @cached_property
-    def is_settled(self) -> bool:
-        """Whether no allocation needs another size, is idle or was resized. Then there is nothing to plan."""
-        return all(
+    def suggestions(self) -> Sequence[Suggestion]:
+        """The sizes, unchecked. There are none if no allocation needs another size, is idle or was resized."""
+        is_settled = all(
             held.need.size == held.share.limit and not (held.need.is_idle or held.share.extensions) for held in self.allocations
         )
+        return () if is_settled else list(_plan_sizes(self))
 
     def is_unused(self, unused_s: float) -> bool:
         """Returns whether all its containers have been idle for this long. One that has run out of memory is broken instead."""
@@ -84,7 +85,8 @@ class Action:
     details: tuple[Part, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+# Not frozen, like `GpuHolder`: a large cluster has one for each share.
+@dataclass(slots=True, kw_only=True)
 class Recommendation:
     """The advice for one allocation. `frees` is what the suggested size releases, or all of an idle share that should stop.
 
@@ -122,10 +124,8 @@ class Suggestion(NamedTuple):
     for_all: Size
 
 
-def plan_sizes(workload: Workload) -> Iterator[Suggestion]:
-    """Yields the sizes, unchecked. One manifest sizes all replicas and all GPUs of a container, so the largest need decides."""
-    if workload.is_settled:
-        return
+def _plan_sizes(workload: Workload) -> Iterator[Suggestion]:
+    """Yields the sizes. One manifest sizes all replicas and all GPUs of a container, so the largest need decides."""
     in_manifest = (held for held in workload.allocations if held.target.shares and held.share.own != ZERO)
     largest = _largest_by_container((held, _without_minimums(held)) for held in in_manifest)
     instead_of_gpu = _shares_instead_of_gpus([held for held in workload.allocations if not held.target.shares])
