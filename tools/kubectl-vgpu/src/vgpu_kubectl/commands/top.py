@@ -27,7 +27,7 @@ _DRAINS_UNKNOWN = (
 
 def top(options: argparse.Namespace, source: GpuSource) -> CommandResult:
     """Shows each GPU, or the fullest nodes of a large cluster. A user who may not list ResourceSlices gets the pods instead."""
-    whole, namespace, reference = source.read(), namespace_filter(options), options.gpu
+    whole, namespace, reference = source.read(with_published_use=True), namespace_filter(options), options.gpu
     cluster, budgets = whole, source.budgets_of(whole)
     lists_pods = reference in POD or (bool(cluster.gpus) and all(gpu.is_hidden for gpu in cluster.gpus))
     if reference not in ("", *NODE, *POD):

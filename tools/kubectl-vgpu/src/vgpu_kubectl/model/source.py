@@ -34,14 +34,14 @@ class PodDescription:
 class GpuSource(Protocol):
     """A source of GPUs and their allocations."""
 
-    def read(self) -> Cluster:
+    def read(self, *, with_published_use: bool = False) -> Cluster:
         """Returns all GPUs. Their usage may be missing."""
 
     def add_use(self, cluster: Cluster, nodes: Iterable[str]) -> tuple[Cluster, list[str]]:
         """Returns the cluster with the usage of these nodes, and notes on what is unknown."""
 
     def published_use(self) -> HolderUsage:
-        """Returns the usage that `read` has found in the claims' status. It queries no node."""
+        """Returns the usage that `read` has found in the claims' status, if it was asked to. It queries no node."""
 
     def count_waiting(self) -> Mapping[str, int] | None:
         """Returns how many pods of each namespace wait for a GPU, or None if that is unknown."""

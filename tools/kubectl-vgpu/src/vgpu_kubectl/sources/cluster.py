@@ -37,7 +37,7 @@ from vgpu_kubectl.model.requests import DEFAULT_CLASSES, DeviceClassIndex, read_
 from vgpu_kubectl.model.services import WITHOUT_CLAIM, read_uses
 from vgpu_kubectl.model.source import BudgetUse, HolderUsage, PodDescription
 from vgpu_kubectl.model.use import with_use
-from vgpu_kubectl.sources.current_usage import CurrentUsage, claims_with_usage_in, find_usage
+from vgpu_kubectl.sources.current_usage import CurrentUsage, claims_only_in, claims_with_usage_in, find_usage
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
 from vgpu_state.usage import NodeUsage
@@ -52,9 +52,9 @@ class ApiSource:
         self._api = api
         self._published: CurrentUsage = {}
 
-    def read(self) -> Cluster:
+    def read(self, *, with_published_use: bool = False) -> Cluster:
         slices = self._api.read_everywhere("resourceslices", slices_in)
-        claims = self._api.read_everywhere("resourceclaims", claims_with_usage_in)
+        claims = self._api.read_everywhere("resourceclaims", claims_with_usage_in if with_published_use else claims_only_in)
         nodes = self._api.read_everywhere("nodes", nodes_in)
         rules = find_taint_rules(self._api)
         self._published = {key: readings for _, usage in claims.result() for key, readings in usage.items()}

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
-from vgpu_kubectl.model.documents import AllocatedDevice, GpuLocation, read_claims
+from vgpu_kubectl.model.documents import AllocatedDevice, GpuLocation, claims_in, read_claims
 from vgpu_kubectl.transport.text import iterate_items
 from vgpu_state import driver
 from vgpu_state.objects.claim_usage import EXPIRY_S, VERSION
@@ -37,6 +37,11 @@ def claims_with_usage_in(page: bytes) -> tuple[dict[GpuLocation, list[AllocatedD
             yield claim
 
     return read_claims(claims()), usage
+
+
+def claims_only_in(page: bytes) -> tuple[dict[GpuLocation, list[AllocatedDevice]], CurrentUsage]:
+    """Works like `claims_with_usage_in` for a command that has no totals, and reads no usage."""
+    return claims_in(page), {}
 
 
 def find_usage(usage: CurrentUsage, holder: GpuHolder, *, now_s: float) -> tuple[int | None, int | None]:

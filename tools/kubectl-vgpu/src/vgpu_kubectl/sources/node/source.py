@@ -34,7 +34,7 @@ class NodeSource:
         self._dra_socket = Path(run_dir, _DRA_SOCKET)
         self._notes: list[str] = []
 
-    def read(self) -> Cluster:
+    def read(self, *, with_published_use: bool = False) -> Cluster:
         claims, faults = read_claims(self._manager_dir)
         use, dra = self._query_monitor(), self._query_dra_plugin()
         if isinstance(use, NodeUsage):
