@@ -91,6 +91,31 @@ async def test_a_list_with_more_than_what_was_sent_is_not_sent_again(
     assert node.recorded(ONE) == (1, 4, 8, 31)
 
 
+@pytest.mark.parametrize("exits_during_the_call", [False, True])
+async def test_process_that_only_dra_plugin_has_seen_leaves_the_list(node, dra, reread, monkeypatch, exits_during_the_call):
+    """It starts after registry has read the cgroup. Once it has exited, the cgroup is again as registry knew it."""
+    dra.own_pids, listed = {4: 1, 30: 7}, DraStandIn._listed
+
+    def list_with_child(*arguments):
+        node.populate(ONE.cgroup, [4, 30])
+        found = listed(*arguments)
+        if exits_during_the_call:
+            node.populate(ONE.cgroup, [4])
+        return found
+
+    node.bind(ONE)
+    node.populate(ONE.cgroup, [4])
+    with monkeypatch.context() as patched:
+        patched.setattr(DraStandIn, "_listed", list_with_child)
+        await reread.refresh()
+    assert node.recorded(ONE) == (1, 4, 7, 30)
+    node.populate(ONE.cgroup, [4])
+
+    await reread.refresh()
+
+    assert node.recorded(ONE) == (1, 4)
+
+
 async def test_a_container_bound_by_its_register_uuid_is_read_again_like_any(
     node: RegistryNode, dra: DraStandIn, reread: PidRefresher
 ) -> None:

@@ -15,7 +15,7 @@ from vgpu_registry.containers.index import Index
 from vgpu_registry.containers.processes import Processes
 from vgpu_registry.metrics import Metrics
 from vgpu_registry.policy import BoundPartition, PartitionRef
-from vgpu_registry.registrations_client import RegistrationsClient
+from vgpu_registry.registrations_client import RegistrationsClient, WrittenList
 from vgpu_state.errors import NotReady, StorageFailed, Superseded, VgpuError
 
 _log = structlog.get_logger()
@@ -43,8 +43,8 @@ class PidRefresher:
         self._metrics = metrics
         self._failing = Faults[PartitionRef]()
         self._truncated = Faults[PartitionRef]()
-        # The processes at the last check, and the list that dra-plugin wrote for them. It may have two PIDs of each process.
-        self._written: dict[PartitionRef, tuple[tuple[int, ...], tuple[int, ...]]] = {}
+        # dra-plugin reads the cgroup after we do, so only it knows which processes a list names.
+        self._written: dict[PartitionRef, WrittenList] = {}
         self._stall = Fault()
 
     async def serve(self) -> None:
@@ -99,9 +99,8 @@ class PidRefresher:
 
     def _processes_of(self, holding: BoundPartition, recorded: tuple[int, ...]) -> tuple[int, ...]:
         """The processes for which the list `recorded` is up to date."""
-        pids, written = self._written.get(holding.partition, ((), None))
-        # A list that leaves processes out is sent again: others may use a GPU by now.
-        return pids if written == recorded and set(pids) <= set(recorded) else recorded
+        written = self._written.get(holding.partition)
+        return written.processes if written and written.pids == recorded else recorded
 
     async def _check(self, holding: BoundPartition) -> NotReady | None:
         """Checks one container. Returns the error if dra-plugin was not ready; None after any other outcome."""
@@ -140,10 +139,10 @@ class PidRefresher:
         if pids in (recorded, self._processes_of(holding, recorded)):
             self._truncated.end(holding.partition)
             return "same"
-        has_changed = await self._dra.record_pids(holding.partition, runtime_id=holding.binding.runtime_id)
+        written = await self._dra.record_pids(holding.partition, runtime_id=holding.binding.runtime_id)
         self._note_length(holding, len(pids))
-        self._written[holding.partition] = (pids, await self._index.recorded_pids(holding.partition))
-        if not has_changed:
+        self._written[holding.partition] = written
+        if not written.has_changed:
             return "same"
         _log.debug("PID list changed", **_facts(holding), processes=len(pids))
         return "changed"

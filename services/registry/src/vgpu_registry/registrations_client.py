@@ -1,6 +1,7 @@
 """Calls to dra-plugin, which is the only process that writes bindings and PID lists."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_proto.registrations import BindPartitionResponse, RecordPidsRequest, RecordPidsResponse
@@ -15,6 +16,15 @@ _BIND_PARTITION = "/vgpu.registrations.v1.Registrations/BindPartition"
 _DEADLINE_S = 4.0
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WrittenList:
+    """The list `pids` that dra-plugin has written for these `processes`. It may have two PIDs of each."""
+
+    has_changed: bool
+    processes: tuple[int, ...]
+    pids: tuple[int, ...]
+
+
 class RegistrationsClient:
     """The Registrations service of dra-plugin. `max_processes` is how many a PID list holds, by its last response."""
 
@@ -22,8 +32,8 @@ class RegistrationsClient:
         self._dra = dra
         self.max_processes = MAX_PIDS
 
-    async def record_pids(self, partition: PartitionRef, *, runtime_id: RuntimeId) -> bool:
-        """Has dra-plugin write the container's current processes to the PID list. Returns whether the list has changed.
+    async def record_pids(self, partition: PartitionRef, *, runtime_id: RuntimeId) -> WrittenList:
+        """Has dra-plugin write the container's current processes to the PID list.
 
         Raises:
             NotReady: dra-plugin is unavailable or shutting down, or did not answer within 4 s.
@@ -31,7 +41,8 @@ class RegistrationsClient:
             VgpuError: dra-plugin rejected the call for another reason.
         """
         request = wire.record_pids_request(partition, runtime_id=runtime_id, registering=())
-        return (await self._record(request)).changed is True
+        answer = await self._record(request)
+        return WrittenList(has_changed=answer.changed is True, processes=tuple(answer.processes), pids=tuple(answer.pids))
 
     async def register_pids(self, partition: PartitionRef, *, runtime_id: RuntimeId, registering: Sequence[int]) -> bool:
         """Like `record_pids`, with priority for `registering`. Returns whether a borrower still has the container's memory."""

@@ -75,9 +75,14 @@ class DraStandIn(RegistrationsBase):
         holder = self._holder(uid, name)
         if holder is None or holder.runtime_id != ids.parse_runtime_id(request.runtime_id):
             raise Superseded(f"container {request.runtime_id} does not hold {uid}/{name}")
-        changed = self._write(self._listed(holder, request), self.node.layout.pids(uid, name))
+        listed = self._listed(holder, request)
+        entries = sorted({*listed, *(self.own_pids[pid] for pid in listed if pid in self.own_pids)})
+        changed = self._write(entries, self.node.layout.pids(uid, name))
         room = pid_list.max_processes(has_own_pids=bool(self.own_pids))
-        return RecordPidsResponse(changed=changed, max_processes=room, lacks_memory=self.lacks_memory)
+        response = RecordPidsResponse(changed=changed, max_processes=room, lacks_memory=self.lacks_memory)
+        if not request.registering_pids:
+            response.processes, response.pids = list(listed), entries
+        return response
 
     async def bind_partition(self, bind_partition_request: BindPartitionRequest) -> BindPartitionResponse:
         self.binds.append(bind_partition_request)
@@ -117,10 +122,9 @@ class DraStandIn(RegistrationsBase):
 
     def _listed(self, holder: Binding, request: RecordPidsRequest) -> Sequence[int]:
         found = Procfs(proc_root=self.node.proc, cgroup_root=self.node.cgroups).cgroup_pids(holder.cgroup, holder.runtime_id)
-        listed = pid_list.plan_list(
+        return pid_list.plan_list(
             found, gpu_users=frozenset(self.gpu_users), has_own_pids=bool(self.own_pids), registered=request.registering_pids
         )
-        return [*listed, *(self.own_pids[pid] for pid in listed if pid in self.own_pids)]
 
     def _write(self, listed: Sequence[int], path: PurePosixPath) -> bool:
         """Whether the list has changed."""

@@ -259,7 +259,7 @@ def test_start_with_too_many_mounts_is_rejected(node: DraTree, facts: ContainerF
 def recorded(node: DraTree, *pids: int, gpu_users: frozenset[int] = frozenset()) -> bool:
     """Whether the list changes when the container has these processes."""
     node.run_container(RUNTIME_ID, POD, pids)
-    return node.partitions.record_pids(CLAIM_UID, PARTITION, RUNTIME_ID, gpu_users=gpu_users, registering=())
+    return node.partitions.record_pids(CLAIM_UID, PARTITION, RUNTIME_ID, gpu_users=gpu_users, registering=()).has_changed
 
 
 def test_processes_of_the_container_replace_the_list(node: DraTree, facts: ContainerFacts) -> None:

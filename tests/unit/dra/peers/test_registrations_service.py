@@ -72,6 +72,20 @@ async def test_what_registry_says_of_processes_is_not_believed(node: DraTree, fa
     assert listed(node) == b"7\n8\n"
 
 
+@pytest.mark.parametrize(("registering", "expected"), [([], ([4711, 4890], [1, 12, 4711, 4890])), ([4890], ([], []))])
+async def test_only_a_refresh_learns_which_processes_the_list_names(node, facts, registering, expected) -> None:
+    node.inventory = replace(node.inventory, process_view=ProcessView.OWN_PIDS)
+    node.partitions.ensure(facts, session=SESSION)
+    for pid, own in ((4711, 1), (4890, 12)):
+        (node.proc / str(pid)).mkdir()
+        (node.proc / str(pid) / "status").write_text(f"Name:\tpython3\nNSpid:\t{pid}\t{own}\n")
+    node.run_container(RUNTIME_ID, POD, [4890, 4711])
+
+    answer = await service_of(node, Metrics()).record_pids(replace(PIDS, registering_pids=registering))
+
+    assert (answer.processes, answer.pids) == expected
+
+
 @pytest.mark.parametrize(
     ("view", "workers", "room"),
     [(ProcessView.OWN_PIDS, 600, 500), (ProcessView.OWN_PIDS, 3000, 500), (ProcessView.HOST_PIDS, 3000, 1000)],

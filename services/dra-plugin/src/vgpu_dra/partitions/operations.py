@@ -6,7 +6,7 @@ They run in worker threads. Each claim has one operation at a time.
 import platform
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 
 from vgpu_dra.partitions import start_hook
@@ -27,6 +27,15 @@ from vgpu_state.container_abi import Mount
 from vgpu_state.errors import PermissionRefused, Superseded
 from vgpu_state.files import pids, vgpu_config
 from vgpu_state.ids import ClaimUid, ContainerName, PartitionName, RuntimeId
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RecordedPids:
+    """A PID list. `processes` are the host PIDs of those that it names, and `pids` its entries. Both are ascending."""
+
+    has_changed: bool
+    processes: Sequence[int]
+    pids: Sequence[int]
 
 
 class Partitions:
@@ -153,8 +162,8 @@ class Partitions:
         *,
         gpu_users: frozenset[int],
         registering: Sequence[int],
-    ) -> bool:
-        """Writes the processes that the container has now into the partition's PID list. Returns whether the list changed.
+    ) -> RecordedPids:
+        """Writes the processes that the container has now into the partition's PID list.
 
         A list is never emptied, because the enforcement library would terminate the container's processes. For `gpu_users`, see
         `pid_list.plan_list`. A `registering` process keeps its priority until it exits, because NVML lists it only later.
@@ -173,7 +182,9 @@ class Partitions:
             # A rename can take seconds while the node pulls an image, so it is used only if no process waits.
             is_awaited = registering and self._files.live.has_pids(uid, name)
             write = self._files.live.overwrite_pids if is_awaited else self._files.write_pids
-            return bool(listed) and write(uid, name, pids.encode_pids(self._holders.pids_of(listed)))
+            entries = sorted(self._holders.pids_of(listed))
+            has_changed = bool(listed) and write(uid, name, pids.encode_pids(entries))
+            return RecordedPids(has_changed=has_changed, processes=listed, pids=entries)
 
     def stop(self, runtime_id: RuntimeId) -> None:
         """Frees the container's requests. Its directory stays. An unknown id is a success."""

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 
 from vgpu_daemon.workers import Lane
 from vgpu_dra.calls import Calls
-from vgpu_dra.partitions.operations import Partitions
+from vgpu_dra.partitions.operations import Partitions, RecordedPids
 from vgpu_dra.partitions.registered import RegisteredProcesses
 from vgpu_dra.partitions.registration import EagerBindings
 from vgpu_dra.peers import wire
@@ -41,25 +41,29 @@ class RegistrationsService(registrations.RegistrationsBase):
         uid, partition, runtime_id = wire.holder(record_pids_request)
         registering = record_pids_request.registering_pids
 
-        def record() -> bool:
-            changed = self._partitions.record_pids(
+        def record() -> RecordedPids:
+            recorded = self._partitions.record_pids(
                 uid, partition, runtime_id, gpu_users=self._gpu_users(), registering=registering
             )
             if self._registered is not None:
                 self._registered.add(runtime_id, registering)
-            return changed
+            return recorded
 
-        changed = await self._calls.run_on_worker(
+        recorded = await self._calls.run_on_worker(
             "record_pids",
             {"claim_uid": uid, "partition": partition, "container_id": runtime_id},
             record,
             queues=(uid, *self._partitions.queues_of(runtime_id)),
             lane=Lane.REGISTRATION,
-            found=lambda changed: {"changed": changed},
+            found=lambda recorded: {"changed": recorded.has_changed},
         )
         lacks_memory = bool(registering) and await self._on_registration(runtime_id)
         return registrations.RecordPidsResponse(
-            changed=changed, max_processes=self._partitions.max_listed_processes, lacks_memory=lacks_memory
+            changed=recorded.has_changed,
+            max_processes=self._partitions.max_listed_processes,
+            lacks_memory=lacks_memory,
+            processes=[] if registering else list(recorded.processes),
+            pids=[] if registering else list(recorded.pids),
         )
 
     async def bind_partition(

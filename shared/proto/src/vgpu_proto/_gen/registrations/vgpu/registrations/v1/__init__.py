@@ -34,6 +34,12 @@ class RecordPidsResponse(betterproto.Message):
     changed: bool = betterproto.bool_field(1)
     max_processes: int = betterproto.int32_field(2)
     lacks_memory: bool = betterproto.bool_field(3)
+    processes: List[int] = betterproto.int32_field(4)
+    """
+    These two are empty if the request has registering_pids, so that no waiting process pays for them.
+    """
+
+    pids: List[int] = betterproto.int32_field(5)
 
 
 @dataclass(eq=False, repr=False)
