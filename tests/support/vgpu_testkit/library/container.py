@@ -26,6 +26,8 @@ from vgpu_testkit.library.limits_file import OWN_PIDS, encode_limits_file
 REPOSITORY = Path(__file__).parents[4]
 SHIPPED = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
 SANITIZER_RUNTIMES = {"address": "libasan.so", "thread": "libtsan.so"}
+# The thread sanitizer does not see the loader's own lock, which also covers the constructors of the simulated NVML.
+_BEHIND_LOADER_LOCK = b"race:ld-linux\nrace:^choose_path$\nrace:^learn_version$\n"
 # As with OWN_PIDS, a process does not register. But it must find out under which PID NVML lists it.
 HOST_PIDS = container_abi.CompatibilityMode.CGROUP_V2.number(sees_own_pids=False)
 CONTEXT_MIB = 256
@@ -84,7 +86,7 @@ class Container:
         }
         self._processes: list[subprocess.Popen[str]] = []
         self._link_machine()
-        self.write("/suppressions", b"race:ld-linux\n")  # the thread sanitizer does not see the loader's own lock
+        self.write("/suppressions", _BEHIND_LOADER_LOCK)
         for directory, names in container_abi.SCRATCH_FILES.items():
             for name in names:
                 self.write(f"{directory}/{name}", b"")
