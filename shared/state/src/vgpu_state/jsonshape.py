@@ -45,20 +45,17 @@ def text(doc: Mapping[str, Any], field: str) -> str:
 
 def whole(doc: Mapping[str, Any], field: str) -> int:
     """A non-negative integer of 64 bits. JSON true is rejected, although Python counts bool as int."""
-    value = _typed(doc, field, int, "a whole number")
-    if isinstance(value, bool) or value < 0:
-        raise FieldError(field, f"is {value!r}; expected a whole number")
-    if value > _MOST:
+    value = doc.get(field)
+    if type(value) is int and 0 <= value <= _MOST:
+        return value
+    if _typed(doc, field, int, "a whole number") > _MOST:
         raise FieldError(field, f"is larger than {_MOST}")
-    return value
+    raise FieldError(field, f"is {value!r}; expected a whole number")
 
 
 def whole_or_none(doc: Mapping[str, Any], field: str) -> int | None:
     """None if the field is null or missing."""
-    value = doc.get(field)
-    if value is None or (type(value) is int and 0 <= value <= _MOST):  # The usage of a large cluster has 200 000 of these.
-        return value
-    return whole(doc, field)
+    return None if doc.get(field) is None else whole(doc, field)
 
 
 def flag(doc: Mapping[str, Any], field: str) -> bool:

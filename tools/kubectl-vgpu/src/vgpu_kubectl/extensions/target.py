@@ -126,22 +126,20 @@ def read_target(pod: Document, container: str | None, *, claims: Sequence[Docume
     Raises:
         Rejected: the pod is not running, the container is unknown or ambiguous, or it has no share and has not opted in.
     """
-    added = list(filter(target_of_claim, claims))
-    devices = _devices_by_container(pod, claims, added)
+    devices = _devices_by_container(pod, claims)
     container = _choose_container(pod, container, [name for name, allocated in devices.items() if allocated])
-    return _target(pod, container, devices[container], added, pods)
+    return _target(pod, container, devices[container], claims, pods)
 
 
 def read_targets(pod: Document, *, claims: Sequence[Document], pods: Sequence[Document]) -> Iterator[Target]:
     """Yields the containers that `read_target` accepts. A companion and a pod that does not run have none."""
-    added = list(filter(target_of_claim, claims))
     try:
-        by_container = _devices_by_container(pod, claims, added)
+        by_container = _devices_by_container(pod, claims)
     except Rejected:
         return
     for container, devices in by_container.items():
         with suppress(Rejected):
-            yield _target(pod, container, devices, added, pods)
+            yield _target(pod, container, devices, claims, pods)
 
 
 def check_running(pod: Document) -> None:
@@ -188,20 +186,23 @@ def _is_for_namesake(claim: Document, pod: Document) -> bool:
     return target is not None and target.pod.name == pod["metadata"]["name"] and target.pod.uid != pod["metadata"]["uid"]
 
 
-def _devices_by_container(pod: Document, claims: Sequence[Document], added: Sequence[Document]) -> dict[str, list[_Device]]:
-    """Raises Rejected if the pod is not running, or is a companion. `added` are the extensions among the claims."""
+def _devices_by_container(pod: Document, claims: Sequence[Document]) -> dict[str, list[_Device]]:
+    """Raises Rejected if the pod is not running, or is a companion."""
     check_running(pod)
-    for claim in added:
-        if claim["metadata"]["name"] in claim_names(pod).values() and (extended := target_of_claim(claim)):
-            raise Rejected(f"pod {pod['metadata']['name']} is a companion; name its target, pod {extended.pod.name}")
     by_name = {claim["metadata"]["name"]: claim for claim in claims}
+    for name in claim_names(pod).values():
+        if name in by_name and (extended := target_of_claim(by_name[name])):
+            raise Rejected(f"pod {pod['metadata']['name']} is a companion; name its target, pod {extended.pod.name}")
     return {name: list(_devices(fields.claim_references(pod, spec), by_name)) for name, spec in containers_of(pod).items()}
 
 
-def _target(pod: Document, container: str, devices: list[_Device], added: Sequence[Document], pods: Sequence[Document]) -> Target:
+def _target(
+    pod: Document, container: str, devices: list[_Device], claims: Iterable[Document], pods: Sequence[Document]
+) -> Target:
     names = [result["device"] for _, result in devices]
     if not (names and all(name.startswith("vgpu-") for name in names)):
         _check_devices(Target(pod=pod, container=container), names)
+    added = list(filter(target_of_claim, claims))
     extensions = tuple(read_extension(claim, pods) for claim in extension_claims(pod, container, added))
     shares = _shares(devices, [extension for extension in extensions if extension.phase is Phase.ALLOCATED])
     allows_attach = driver.HOTPLUG_DEVICE in names

@@ -44,15 +44,6 @@ ZERO = Size(0, 0)
 MINIMUM = Size(MIN_MEMORY_BYTES, 1)
 
 
-def total_size(sizes: Iterable[Size]) -> Size:
-    """Returns the sum, without creating a size for each step."""
-    memory_bytes = cores_percent = 0
-    for size in sizes:
-        memory_bytes += size.memory_bytes
-        cores_percent += size.cores_percent
-    return Size(memory_bytes, cores_percent)
-
-
 @dataclass(frozen=True, slots=True)
 class RequestedTotals:
     """The amounts that a user requests, or that advice names. None leaves one unchanged. Prints as the flags of `resize`."""

@@ -10,7 +10,7 @@ from vgpu_kubectl.commands.recommend.allocations import Kind
 from vgpu_kubectl.commands.recommend.findings import SizeIssue
 from vgpu_kubectl.commands.recommend.plan import Recommendation, Workload, is_only_stop
 from vgpu_kubectl.model.amounts import format_duration, format_gib, format_percent, format_quantity
-from vgpu_kubectl.model.sizes import Size, total_size
+from vgpu_kubectl.model.sizes import ZERO, Size
 from vgpu_kubectl.output.tables import new_table
 from vgpu_state.units import GIB
 
@@ -72,13 +72,13 @@ def namespace_table(advised: Sequence[Advised]) -> Table:
     table = new_table("NAMESPACE", "WORKLOADS", "REQUEST", "FREES")
     for name in sorted(groups, key=lambda name: (-frees[name].memory_bytes, -frees[name].cores_percent, name)):
         count = f"{sum(bool(found) for _, found in groups[name])} of {len(groups[name])}"
-        request = total_size(held.share.limit for workload, _ in groups[name] for held in workload.allocations)
+        request = sum((held.share.limit for workload, _ in groups[name] for held in workload.allocations), ZERO)
         table.add_row(name, count, format_total(request), format_total(frees[name]))
     return table
 
 
 def freed_by(found: Sequence[Recommendation]) -> Size:
-    return total_size(advice.frees for advice in found)
+    return sum((advice.frees for advice in found), ZERO)
 
 
 def format_total(size: Size) -> str:
