@@ -1,7 +1,7 @@
 """Measures how much GPU memory three programs get with borrowing, and with the whole GPU for each, as under time-slicing.
 
 Borrowing runs on a cluster that is installed as docs/operate/one-node.md says, with its examples. It takes about three minutes,
-and needs root and the same as `make test-cluster`. docs/reference/performance.md has the method.
+and needs root and the same as `make test-cluster`. benchmarks/README.md has the method.
 """
 
 import argparse

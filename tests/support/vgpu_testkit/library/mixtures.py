@@ -71,7 +71,7 @@ def draw_light(random: Random, kind: str, *, step_s: float, second_s: float) -> 
 
 
 def draw_busy(random: Random, kind: str, *, shortest_s: float) -> list[Step]:
-    """Returns steps without a rest. No kernel is longer than the 1.1 s up to which limits.md promises 30 %."""
+    """Returns steps without a rest. No kernel is longer than the 1.1 s up to which pacing.md promises 30 %."""
     longest_s = {"server": 0.05, "trainer": 0.4, "batch": 3}[kind]
     return _draw_steps(random, kind, shortest_s=shortest_s, longest_s=longest_s, has_copies=False)
 
