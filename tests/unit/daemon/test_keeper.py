@@ -149,7 +149,7 @@ def test_supervisor_of_the_monitor_loads_neither_the_service_nor_its_libraries(t
     shown = subprocess.run(command, env={**os.environ, "PYTHONPATH": str(tmp_path)}, capture_output=True, text=True, check=True)
 
     at_fork, usage = shown.stdout.splitlines()[:2]
-    assert {"asyncio", "structlog", "vgpu_monitor", "vgpu_monitor.app"} & set(at_fork.split()) == {"vgpu_monitor"}
+    assert {"asyncio", "structlog", "typing", "vgpu_monitor", "vgpu_monitor.app"} & set(at_fork.split()) == {"vgpu_monitor"}
     assert usage.startswith("usage: vgpu-monitor")
 
 

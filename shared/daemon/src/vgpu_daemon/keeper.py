@@ -6,7 +6,7 @@ service through it.
 
 The service still copies each shared page that it writes to, and Python writes to an object whenever it uses it. A package whose
 clients can wait for its imports saves those copies with `IMPORT_AFTER_FORK = True` in its `__init__`. So this module imports
-asyncio and libraries only together with the service.
+asyncio and libraries only together with the service. It also avoids typing, functools and collections, whose copies take 1 MiB.
 
 When the service exits by itself, the supervisor exits too. The cause may be a directory that was replaced on the host, and only a
 new container mounts the new one.
@@ -19,7 +19,6 @@ the signal's number to a pipe, and a thread of the service acts on it.
 """
 
 import _thread
-import functools
 import gc
 import importlib
 import os
@@ -28,12 +27,14 @@ import socket
 import sys
 import threading
 import time
-from collections import deque
-from collections.abc import Callable, Mapping
-from typing import NoReturn
 
 from vgpu_daemon import memory
 from vgpu_daemon.kernel import own_process
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+    from typing import NoReturn
 
 # After this many kills within this time, the supervisor exits. kubelet then restarts the container with back-off, and the restart
 # count alerts the operator.
@@ -85,29 +86,30 @@ def main() -> NoReturn:
     own_process.make_non_dumpable()
     # As PID 1 of a container, this process would lose an unhandled SIGTERM. The imports can take a minute on a busy node.
     signal.signal(signal.SIGTERM, lambda number, _frame: os._exit(128 + number))
-    if not getattr(importlib.import_module(package), "IMPORT_AFTER_FORK", False):
-        _load(package)
+    preloaded = None if getattr(importlib.import_module(package), "IMPORT_AFTER_FORK", False) else _load(package)
     ends = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
     os.environ[_STORE_VARIABLE] = " ".join(str(end.fileno()) for end in ends)
     signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)  # for the service
-    kills_s: deque[float] = deque(maxlen=_MOST_KILLS)
+    kills_s: list[float] = []
     killed_by = None
     while True:
         reader, writer = os.pipe()
-        service = functools.partial(_serve, package, killed_by=killed_by)
-        code = _await_exit(_start(service, reader=reader, writer=writer), writer=writer)
+        child = os.fork()
+        if child == 0:
+            _attach_to_supervisor(reader=reader, writer=writer)
+            _serve(preloaded or _load(package), killed_by=killed_by)
+        code = _await_exit(child, writer=writer)
         os.close(reader)  # only now: without a reader, a write would fail when the service has just exited
         os.close(writer)
-        kills_s.append(time.monotonic())
+        kills_s = [*kills_s, time.monotonic()][-_MOST_KILLS:]
         if code >= 0 or (len(kills_s) == _MOST_KILLS and kills_s[-1] - kills_s[0] < _WITHIN_S):
             own_process.exit_now(code if code >= 0 else 128 - code)  # the shell's convention for a fatal signal
         killed_by = signal.Signals(-code)
 
 
-@functools.cache
 def _load(package: str) -> Callable[[], NoReturn]:
-    """Imports the service and returns its main function. A forked child inherits the result if the supervisor called this."""
+    """Imports the service and returns its main function."""
     gc.disable()  # until `freeze_heap`: collections during the imports take a tenth of the start, and find next to nothing
     from vgpu_daemon import logs
 
@@ -117,9 +119,8 @@ def _load(package: str) -> Callable[[], NoReturn]:
     return service
 
 
-def _serve(package: str, *, killed_by: signal.Signals | None) -> NoReturn:
+def _serve(service: Callable[[], NoReturn], *, killed_by: signal.Signals | None) -> NoReturn:
     """Runs the service in the child. `killed_by` is the signal that killed the previous child."""
-    service = _load(package)
     if killed_by is not None:
         import structlog
 
@@ -127,17 +128,13 @@ def _serve(package: str, *, killed_by: signal.Signals | None) -> NoReturn:
     service()
 
 
-def _start(service: Callable[[], NoReturn], *, reader: int, writer: int) -> int:
-    """Forks the service into a child process that is killed when this one exits. Returns its PID."""
-    child = os.fork()
-    if child == 0:
-        os.setpgid(0, 0)  # otherwise a terminal's Ctrl-C reaches it twice, and the second one terminates it immediately
-        own_process.die_with_parent()
-        os.close(writer)
-        threading.Thread(target=_follow_supervisor, args=(reader,), name="keeper", daemon=True).start()
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, _AWAITED)
-        service()
-    return child
+def _attach_to_supervisor(*, reader: int, writer: int) -> None:
+    """Makes the forked child follow the supervisor's signals, and be killed when that exits."""
+    os.setpgid(0, 0)  # otherwise a terminal's Ctrl-C reaches it twice, and the second one terminates it immediately
+    own_process.die_with_parent()
+    os.close(writer)
+    threading.Thread(target=_follow_supervisor, args=(reader,), name="keeper", daemon=True).start()
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, _AWAITED)
 
 
 def _follow_supervisor(reader: int) -> NoReturn:

@@ -4,7 +4,10 @@ import ctypes
 import os
 import signal
 import sys
-from typing import NoReturn
+
+TYPE_CHECKING = False  # the supervisor does not import typing
+if TYPE_CHECKING:
+    from typing import NoReturn
 
 _PR_SET_PDEATHSIG, _PR_SET_DUMPABLE = 1, 4  # include/uapi/linux/prctl.h
 
