@@ -41,9 +41,10 @@ RUN sh pip_install.sh packages/kubectl tools/kubectl-vgpu/requirements.lock
 # times are fixed, because one image may get the layer from an earlier build's cache.
 RUN mkdir -p cel-layer/opt/vgpu && mv packages/webhook/cel_expr_python* cel-layer/opt/vgpu \
  && rm -r packages/kubectl/cel_expr_python* && find cel-layer -exec touch -d @1000000000 {} +
+COPY deploy/compile_packages.py .
 # -OO: the byte code that the services' PYTHONOPTIMIZE=2 loads.
 # unchecked-hash: Python uses the byte code without comparing file times, which COPY may change.
-RUN python -OO -m compileall -q --invalidation-mode unchecked-hash packages/common packages/dra-plugin packages/webhook \
+RUN python -OO compile_packages.py packages/common packages/dra-plugin packages/webhook \
  && python -m compileall -q --invalidation-mode unchecked-hash packages/kubectl
 COPY deploy/compile_stdlib.py .
 RUN --mount=from=base,target=/base python -OO compile_stdlib.py /base stdlib
@@ -54,7 +55,7 @@ COPY tools tools
 RUN chmod -R a+rX shared services tools \
  && mkdir kubectl && cp -r shared/state/src/. shared/kube/src/. tools/kubectl-vgpu/src/. kubectl \
  && python -m compileall -q --invalidation-mode unchecked-hash kubectl \
- && python -OO -m compileall -q --invalidation-mode unchecked-hash shared services tools/selftest-probe
+ && python -OO compile_packages.py shared services tools/selftest-probe
 
 FROM base AS service
 # MALLOC_ARENA_MAX: without it, glibc gives many threads a heap of their own.
@@ -68,6 +69,9 @@ COPY --from=build --chown=65534:65534 /build/shared/state/src /build/shared/daem
 
 # A node stores these layers once. So four images have all of dra-plugin's packages, though not each needs all.
 FROM service AS api-client
+# aiohttp parses the bundle of public CAs twice at its import, which takes 2 MiB. OpenSSL finds the same CAs in this directory,
+# when it needs one. Only a kubeconfig without a CA does.
+ENV SSL_CERT_FILE=/dev/null SSL_CERT_DIR=/etc/ssl/certs
 COPY --from=build --chown=65534:65534 /build/packages/dra-plugin /opt/vgpu/
 COPY --from=build --chown=65534:65534 /build/shared/kube/src /opt/vgpu/
 

@@ -121,7 +121,7 @@ lint: $(READY)  ## ruff, formatting, import contracts
 	$(BIN)/lint-imports
 
 type: $(READY)  ## mypy --strict
-	$(BIN)/mypy $(PACKAGES:%=%/src) playground benchmarks .ci/check.py docs/generate.py library/*.py deploy/compile_stdlib.py deploy/helm/generate.py
+	$(BIN)/mypy $(PACKAGES:%=%/src) playground benchmarks .ci/check.py docs/generate.py library/*.py deploy/compile_*.py deploy/helm/generate.py
 
 docs: $(READY)  ## regenerates docs/reference/flags.md and metrics.md
 	$(BIN)/python docs/generate.py

@@ -88,22 +88,27 @@ async def measure(source: Path, scratch: Path, *, claims: int) -> dict[str, Cost
 def _run_as_shipped(daemons: tuple[Daemon, ...], source: Path, scratch: Path, *, libraries: Path) -> None:
     """Gives the daemons the commands and variables of their containers, and a Python that has only the images' packages."""
     dockerfile = (source / "Dockerfile").read_text()
-    stages = dict(re.findall(r"^FROM \S+ AS (\S+)\n(.*?)(?=^FROM |\Z)", dockerfile, re.MULTILINE | re.DOTALL))
     pods = [next(yaml.safe_load_all((source / manifest).read_text()))["spec"]["template"]["spec"] for manifest in _MANIFESTS]
     containers = {container["name"]: container for pod in pods for container in pod["containers"]}
     python, packages = _install(source, scratch)
     for daemon in daemons:
         container = containers[daemon.name]
-        stage = stages["service"] + stages[container["image"].removeprefix("vgpu-").partition(":")[0]]
+        stage = _with_parents(container["image"].removeprefix("vgpu-").partition(":")[0], dockerfile)
         variables = dict(word.split("=") for line in re.findall(r"^ENV (.*)", stage, re.MULTILINE) for word in line.split())
         command = container.get("command") or json.loads(re.findall(r"^ENTRYPOINT (.*)", stage, re.MULTILINE)[-1])
         daemon.program = f"import os; os.execv({str(python)!r}, {[str(python), *command[1:]]!r})"
         # Older releases find no GPU unless NVML can load libcuda. On a real node, NVIDIA's container runtime provides it.
         daemon.environment = daemon.environment | variables | {"PYTHONPATH": str(packages), "LD_LIBRARY_PATH": str(libraries)}
-        # The images have byte code. Compiling at the start would leave garbage in the heap.
+        # The standard library needs byte code too. Compiling at the start would leave garbage in the heap.
         writing = {**os.environ, **daemon.environment, "PYTHONDONTWRITEBYTECODE": ""}
         late = ", kubernetes_asyncio" if daemon.name == "dra-plugin" else ""
         subprocess.run([python, "-c", f"import vgpu_daemon.keeper, {daemon.module}.app{late}"], env=writing, check=True)
+
+
+def _with_parents(stage: str, dockerfile: str) -> str:
+    """Returns the instructions of a stage, after those of the stages that it is based on."""
+    found = re.search(rf"^FROM (\S+) AS {re.escape(stage)}\n(.*?)(?=^FROM |\Z)", dockerfile, re.MULTILINE | re.DOTALL)
+    return _with_parents(found[1], dockerfile) + found[2] if found else ""
 
 
 def _install(source: Path, scratch: Path) -> tuple[Path, Path]:
@@ -116,10 +121,14 @@ def _install(source: Path, scratch: Path) -> tuple[Path, Path]:
     shutil.copytree(built, packages / "vgpu_dra/library/builtin" / built.name, dirs_exist_ok=True)
     for name in re.findall(r"^(\S+)==", "".join((_ROOT / lock).read_text() for lock in _LOCKS), re.MULTILINE):
         distribution = importlib.metadata.distribution(name)
-        for top in {file.parts[0] for file in distribution.files or ()} - {"..", "__pycache__"}:
-            with suppress(FileExistsError):
-                (packages / top).symlink_to(str(distribution.locate_file(top)))
-    return scratch / "python/bin/python", packages
+        for file in distribution.files or ():
+            if not {"..", "__pycache__"} & {*file.parts}:
+                (packages / file).parent.mkdir(parents=True, exist_ok=True)
+                (packages / file).symlink_to(file.locate())
+    python, compiler = scratch / "python/bin/python", source / "deploy/compile_packages.py"
+    if compiler.exists():  # the images of older commits have Python's own byte code
+        subprocess.run([python, "-OO", compiler, packages], check=True)
+    return python, packages
 
 
 async def _answers(daemon: Daemon, path: str) -> None:

@@ -16,7 +16,7 @@ images=build/images
 
 # What the images are made from, and how, as one number.
 digest() {
-  find Makefile Dockerfile .dockerignore deploy/{images.sh,pip_install.sh,compile_stdlib.py} library shared services simulator tools \
+  find Makefile Dockerfile .dockerignore deploy/{images.sh,pip_install.sh,compile_*.py} library shared services simulator tools \
     tests/images/{build.sh,engine.sh,python.sh,python.Dockerfile} .python-version tests/support/packages.sh -type f \
     -not -path '*/__pycache__/*' -not -path '*.egg-info/*' -print0 | sort -z | xargs -0 sha256sum | sha256sum
 }

@@ -117,6 +117,28 @@ def test_images_have_byte_code_for_their_optimization_level(docker: Callable[...
     assert shown == ["2 0\n", "2 0\n", "0 0\n"]
 
 
+def test_services_and_their_libraries_load_no_annotations_of_functions(docker: Callable[..., str]) -> None:
+    program = "import aiohttp, vgpu_dra.app as app; print(aiohttp.ClientSession.close.__annotate__, app.main.__annotate__)"
+
+    shown = docker("run", "--rm", "--network", "none", "--entrypoint", "python", f"vgpu-dra-plugin:{__version__}", "-c", program)
+
+    assert shown == "None None\n"
+
+
+# Prints how many CAs a default context has loaded, and whether OpenSSL's directory has the public ones under their hashes.
+PUBLIC_CAS = """
+import glob, ssl
+hashed = glob.glob(ssl.get_default_verify_paths().capath + "/*.0")
+print(ssl.create_default_context().cert_store_stats()["x509"], len(hashed) > 100)
+"""
+
+
+def test_public_cas_are_loaded_only_on_demand(docker: Callable[..., str]) -> None:
+    shown = docker("run", "--rm", "--network", "none", "--entrypoint", "python", f"vgpu-webhook:{__version__}", "-c", PUBLIC_CAS)
+
+    assert shown == "0 True\n"
+
+
 def test_kubernetes_client_and_cel_are_each_in_one_layer_of_all_images() -> None:
     names: Counter[str] = Counter()
     with tarfile.open(Path(__file__).parents[2] / "build/images/images.tar") as archive:
