@@ -59,7 +59,7 @@ def _syntax() -> list[ast.AST]:
     """The calls, strings and expression statements of the services."""
     paths = [*ROOT.glob("services/*/src/**/*.py"), *ROOT.glob("shared/*/src/**/*.py")]
     nodes = (node for path in paths if "_gen" not in path.parts for node in ast.walk(ast.parse(path.read_text())))
-    return [node for node in nodes if isinstance(node, ast.Call | ast.Constant | ast.JoinedStr | ast.Expr)]
+    return [node for node in nodes if isinstance(node, ast.Call | ast.Constant | ast.JoinedStr | ast.TemplateStr | ast.Expr)]
 
 
 def _rows(page: str) -> list[list[str]]:
@@ -174,8 +174,10 @@ def test_every_platform_has_one_of_the_three_statuses() -> None:
 def test_troubleshooting_and_runbooks_quote_messages_as_the_code_has_them() -> None:
     """An ellipsis stands for a value in an f-string. Docstrings and comments do not count."""
     docstrings = {node.value for node in _syntax() if isinstance(node, ast.Expr)}
-    strings = [node for node in _syntax() if isinstance(node, ast.Constant | ast.JoinedStr) and node not in docstrings]
-    parts = [node.values if isinstance(node, ast.JoinedStr) else [node] for node in strings]
+    strings = [
+        node for node in _syntax() if isinstance(node, ast.Constant | ast.JoinedStr | ast.TemplateStr) and node not in docstrings
+    ]
+    parts = [node.values if not isinstance(node, ast.Constant) else [node] for node in strings]
     messages = ["".join(str(part.value) if isinstance(part, ast.Constant) else "…" for part in pieces) for pieces in parts]
     names = [name for file in KUSTOMIZE.glob("**/*.yaml") for name in re.findall(r"name: (\S+)", file.read_text())]
     preflight = [file.read_text() for file in ROOT.glob("deploy/helm/vgpu/templates/_preflight*.tpl")]

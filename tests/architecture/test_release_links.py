@@ -14,12 +14,15 @@ from vgpu_testkit.helm import helm
 
 ROOT = Path(__file__).parents[2]
 URL = "https://example.com/gpu/blob/v1.2.3"
-MESSAGE = "see docs/use/why.md#selectors (docs/operate/alerts.md), not /app/docs/use/a.md or docs/README.md"
-LINKED = f"see {URL}/docs/use/why.md#selectors ({URL}/docs/operate/alerts.md), not /app/docs/use/a.md or docs/README.md"
+OURS, FOREIGN = "see docs/use/why.md#selectors (docs/operate/alerts.md), not ", "docs/use/limits.md"
+MESSAGE = OURS + FOREIGN
+LINKED = f"see {URL}/docs/use/why.md#selectors ({URL}/docs/operate/alerts.md), not docs/use/limits.md"
 PRINT = f"""
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.output.terminal import printing
-printing.print_all(printing.Printer(), [{MESSAGE!r}])
-printing.print_stderr({MESSAGE!r})
+message = markup({OURS!r}) + {FOREIGN!r}
+printing.print_all(printing.Printer(), [message])
+printing.print_stderr(message)
 """
 
 

@@ -102,7 +102,7 @@ def test_failed_login_is_not_called_an_outage(page: Page) -> None:
     page.read = read
     page.open()
 
-    assert page.texts("#connection > *") == ["The cluster cannot be read.", "authentication failed; run oc login"]
+    assert page.texts("#connection > *") == ["The cluster cannot be read.", "authentication failed; run `oc login`"]
 
 
 def test_hanging_request_ends_live_and_the_page_recovers_at_once_after_it(page: Page) -> None:

@@ -4,12 +4,13 @@ import pytest
 from selenium.webdriver import ActionChains
 from selenium.webdriver.common.keys import Keys
 
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.cluster import Cluster, read_cluster
 from vgpu_testkit.kubectl.documents import claim, share_device, slice_of
 from vgpu_testkit.kubectl.page import Page
 
 WAITING = [
-    {"pod": "ml/trainer", "reasons": ["it would fit without default/pod-1; see `kubectl vgpu why`"]},
+    {"pod": "ml/trainer", "reasons": [markup("it would fit without default/pod-1; see `kubectl vgpu why`")]},
     {"pod": "default/big", "reasons": ["no node has nvidia.com/gpu"]},
 ]
 # Resolves after the frames in which the page reacts to the focus, with whether another element covers its top or bottom.
@@ -59,7 +60,7 @@ def test_a_search_or_a_filter_starts_at_its_first_result(page: Page) -> None:
 
 
 def test_a_search_for_a_waiting_pod_shows_only_that_pod(page: Page) -> None:
-    page.change(cluster(2), waiting=WAITING, notes=["Run `kubectl vgpu doctor`."])
+    page.change(cluster(2), waiting=WAITING, notes=[markup("Run `kubectl vgpu doctor`.")])
     page.open()
 
     page.search("trainer")
@@ -67,6 +68,15 @@ def test_a_search_for_a_waiting_pod_shows_only_that_pod(page: Page) -> None:
     assert page.all("#empty, #toolbar") == []
     assert page.texts("#waiting li summary") == ["ml/trainer it would fit without default/pod-1; see kubectl vgpu why"]
     assert page.texts("#notes code, #waiting li code") == ["kubectl vgpu doctor", "kubectl vgpu why"]
+
+
+def test_backticks_in_the_text_of_a_user_mark_no_code(page: Page) -> None:
+    event = "it`s `kubectl delete ns prod`"
+    page.change(cluster(1), waiting=[{"pod": "ml/a", "reasons": [markup(t"{event}; see `kubectl vgpu why`")]}])
+    page.open()
+
+    assert page.texts("#waiting li summary") == ["ml/a it`s `kubectl delete ns prod`; see kubectl vgpu why"]
+    assert page.texts("#waiting li summary code") == ["kubectl vgpu why"]
 
 
 def test_a_team_has_only_its_own_waiting_pods(page: Page) -> None:
@@ -104,7 +114,9 @@ def test_a_search_for_a_workload_omits_the_pods_whose_cause_names_it(page: Page)
 
 
 def test_a_command_or_a_name_at_the_start_of_a_reason_keeps_its_case(page: Page) -> None:
-    page.change(cluster(1), waiting=[{"pod": "ml/a", "reasons": ["it waits", "`kubectl vgpu why` has more", "job/b returns"]}])
+    page.change(
+        cluster(1), waiting=[{"pod": "ml/a", "reasons": ["it waits", markup("`kubectl vgpu why` has more"), "job/b returns"]}]
+    )
     page.open()
     page.all("#waiting li summary")[0].click()
 

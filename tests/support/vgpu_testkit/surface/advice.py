@@ -112,17 +112,15 @@ def strings(module: str, node: ast.AST) -> Iterator[str]:
             yield text
         case ast.Call(func=ast.Name(id="add_component" | "remove_component" as function), args=[ast.Constant(value=str(name))]):
             yield as_text(getattr(explanation, function)(name))
-        case ast.JoinedStr(values=parts):
-            yield "".join(
-                _filled(module, part.value) if isinstance(part, ast.FormattedValue) else ast.literal_eval(part) for part in parts
-            )
-            yield from (text for part in parts if isinstance(part, ast.FormattedValue) for text in strings(module, part))
+        case ast.JoinedStr(values=parts) | ast.TemplateStr(values=parts):
+            yield "".join(str(part.value) if isinstance(part, ast.Constant) else _filled(module, part.value) for part in parts)
+            yield from (text for part in parts if not isinstance(part, ast.Constant) for text in strings(module, part))
         case _:
             yield from (text for child in ast.iter_child_nodes(node) for text in strings(module, child))
 
 
 def _filled(module: str, expression: ast.expr) -> str:
-    name = ast.unparse(expression)
+    name = re.sub(r"^Link\((.*)\)$", r"\1", ast.unparse(expression))
     if not re.fullmatch(r"(\w+\.)*[A-Z_][A-Z_0-9]+", name) or module not in source.modules():
         return VALUE
     value: Any = importlib.import_module(module)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import Because, Explanation, Quote, Step
 from vgpu_kubectl.output.prose import as_text, lay_out
 
@@ -24,7 +25,9 @@ def test_each_clause_and_command_has_its_line_also_with_the_flags_of_the_cluster
 
 
 def test_each_stage_of_a_command_and_each_mentioned_one_gets_the_flags_once():
-    reason = Explanation("see `kubectl vgpu doctor`", Step("recreate it", ("kubectl get pod/a -o yaml | kubectl replace -f -",)))
+    reason = Explanation(
+        markup("see `kubectl vgpu doctor`"), Step("recreate it", ("kubectl get pod/a -o yaml | kubectl replace -f -",))
+    )
 
     assert as_text(reason, ["--context=b"]) == (
         "see `kubectl vgpu doctor --context=b`; "

@@ -10,6 +10,7 @@ from rich.console import Console
 from rich.text import Text
 
 from vgpu_kubectl.commands.doctor.command import doctor
+from vgpu_kubectl.markup import Command, markup
 from vgpu_kubectl.output.commands import add_flags
 from vgpu_kubectl.output.terminal.printing import print_all
 from vgpu_testkit.kubectl.documents import our_pod, share_device, slice_of
@@ -60,7 +61,7 @@ def test_doctor_gives_each_command_the_context_in_a_pipe_and_in_json(broken):
 
 
 def test_note_of_any_command_keeps_its_command_whole():
-    note = "Some GPUs are idle, see `kubectl vgpu recommend -n research --context=staging` for more.\n  Indented\t`a b`."
+    note = markup("Some GPUs are idle, see `kubectl vgpu recommend -n research --context=staging` for more.\n  Indented\t`a b`.")
 
     assert _on_terminal([note, "end"], 30) == [
         "Some GPUs are idle, see",
@@ -93,4 +94,4 @@ def test_line_that_must_not_wrap_is_not_cropped():
     ],
 )
 def test_each_program_gets_the_flags_once(command, expected):
-    assert add_flags(f"run `{command}`, or wait", ["--context=b", "--as=c d"]) == f"run `{expected}`, or wait"
+    assert add_flags(markup(t"run {Command(command)}, or wait"), ["--context=b", "--as=c d"]) == f"run `{expected}`, or wait"

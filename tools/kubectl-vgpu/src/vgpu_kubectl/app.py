@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 from typing import NoReturn
 
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.output.arguments.flags import split_global_flags
 from vgpu_kubectl.output.arguments.order import normalize_arguments
 from vgpu_kubectl.parser import cluster_parser, node_parser
@@ -82,5 +83,5 @@ def _report_error(sentence: str) -> int:
     from vgpu_kubectl.output.terminal.printing import print_stderr
 
     program = _NODE_PROGRAM if _is_on_node(sys.argv) else "kubectl vgpu"
-    print_stderr(f"{program}: {sentence}")
+    print_stderr(markup(t"{program}: {sentence}"))
     return _FAILURE

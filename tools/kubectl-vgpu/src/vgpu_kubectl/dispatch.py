@@ -1,7 +1,6 @@
 """Runs a parsed command on the cluster or on this node, and prints its answer. Each function returns the exit code."""
 
 import argparse
-import re
 import sys
 from contextlib import nullcontext
 from dataclasses import replace
@@ -12,7 +11,7 @@ from vgpu_kubectl.model.source import GpuSource
 from vgpu_kubectl.output.arguments.flags import kubectl_flags
 from vgpu_kubectl.output.arguments.pod_lookup import find_pod_or_workload
 from vgpu_kubectl.output.arguments.selection import namespace_filter
-from vgpu_kubectl.output.commands import add_flags
+from vgpu_kubectl.output.commands import add_flags, add_namespace
 from vgpu_kubectl.output.terminal.answer import CommandResult
 from vgpu_kubectl.output.terminal.printing import Printer, print_all, show_progress
 from vgpu_kubectl.output.terminal.watch import watch
@@ -23,11 +22,6 @@ from vgpu_kubectl.transport.errors import ApiFailed
 from vgpu_kubectl.transport.pages import paused_gc, reduce_gc_frequency
 
 _READ_ONCE = ("recommend", "top", "who")
-
-# A suggested command of the plugin that depends on the namespace, and names none. Commands of kubectl itself always name theirs.
-_WITHOUT_NAMESPACE = re.compile(
-    r"`kubectl vgpu (?:top|who|describe|why|recommend|resize|attach|detach)(?:(?! -[nA]\b)[^`])*(?=`)"
-)
 
 
 def run_plugin(options: argparse.Namespace) -> int:
@@ -99,9 +93,7 @@ def _with_commands_completed(answer: CommandResult, options: argparse.Namespace)
 
 def _complete_commands(text: str, options: argparse.Namespace) -> str:
     """Adds the flags that the user has typed to the commands in the text."""
-    if namespace := _typed_namespace(options):
-        text = _WITHOUT_NAMESPACE.sub(lambda command: f"{command[0]} -n {namespace}", text)
-    return add_flags(text, without_secrets(kubectl_flags(options)))
+    return add_flags(add_namespace(text, _typed_namespace(options)), without_secrets(kubectl_flags(options)))
 
 
 def _typed_namespace(options: argparse.Namespace) -> str:

@@ -16,6 +16,7 @@ from vgpu_kubectl.advice.room import Allowance, GpuRoom, plan_growth, portion
 from vgpu_kubectl.advice.suggestion import resize_command
 from vgpu_kubectl.extensions import capacity
 from vgpu_kubectl.extensions.target import Share, Target
+from vgpu_kubectl.markup import Link, markup
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.model.sizes import UNCHANGED, ZERO, RequestedTotals, Size, changed_totals, least_growth_bytes
@@ -85,7 +86,7 @@ class Adviser:
         command = resize_command(self.target, share, size)
         if command and (quota := self.facts.quota_against_resize(self.target.namespace)):
             denial = f"the ResourceQuota {quota} cannot count a resize, which is therefore denied"
-            remedy = "ask an administrator for a GPU budget, which allows it: docs/operate/webhook.md#resourcequotas"
+            remedy = markup("ask an administrator for a GPU budget, which allows it: docs/operate/webhook.md#resourcequotas")
             return Growth(size=wanted, clauses=[*clauses, denial], remedies=[remedy], lacks_room=False)
         if command:
             clauses += [] if size == wanted else [f"the most that it can get is {changed_totals(held, size).describe()}"]
@@ -183,12 +184,14 @@ class Adviser:
         parts = (part for usage in others for part in usage.parts if part.device == f"vgpu-{share.gpu}")
         unused = ((part.memory_limit_bytes or 0) - part.memory_used_bytes for part in parts if part.memory_used_bytes is not None)
         if least_bytes <= reach_bytes:
-            yield f"it could borrow that free memory with `{MAX_MEMORY}: {format_quantity(wanted.memory_bytes)}`"
+            yield markup(t"it could borrow that free memory with `{MAX_MEMORY}: {format_quantity(wanted.memory_bytes)}`")
         elif wanted.memory_bytes <= reach_bytes + sum(max(amount, 0) for amount in unused):
             yield "the other shares use less than they hold, so if they take turns, smaller shares could borrow the rest"
         else:
             return
-        yield f"borrowing must be enabled on its node, and a borrower is killed when a share needs its memory: {PAGE}"
+        yield markup(
+            t"borrowing must be enabled on its node, and a borrower is killed when a share needs its memory: {Link(PAGE)}"
+        )
 
 
 def grow_replicas(facts: Facts, replicas: Replicas, needs: Sequence[Shortfall]) -> list[Growth]:
@@ -205,10 +208,12 @@ def grow_replicas(facts: Facts, replicas: Replicas, needs: Sequence[Shortfall]) 
 def _explain_making_room(need: Shortfall, room: GpuRoom | None, budget: Allowance | None) -> Iterator[str]:
     """Yields a clause for each thing that keeps the share from growing, with what to do about it."""
     if need.share.own.cores_percent >= WHOLE_PERCENT:
-        yield "its claim has all of the compute, which leaves none for a resize, so first recreate the pod with fewer `cores`"
+        yield markup(
+            "its claim has all of the compute, which leaves none for a resize, so first recreate the pod with fewer `cores`"
+        )
     if room and not _can_grow(need, room):
         if _can_grow(need, replace(room, lent_bytes=0)):
-            yield "wait until the borrowers have freed that memory, or take it with --force of `resize`, which stops them"
+            yield markup("wait until the borrowers have freed that memory, or take it with --force of `resize`, which stops them")
         elif room.holders.keys() - {f"{need.target.namespace}/{need.target.name}"}:
             yield "shrink or stop one of the other shares on its GPU"
     if not _can_grow(need, None, budget):

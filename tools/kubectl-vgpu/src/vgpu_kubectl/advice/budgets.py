@@ -20,6 +20,7 @@ from vgpu_kube.documents import Document
 from vgpu_kube.requests import sizes
 from vgpu_kube.requests.asked import RequestedDevices
 from vgpu_kube.requests.hardware import Hardware, read_slice
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT, Gpu
 from vgpu_kubectl.model.objects.claim_usage import read_published
 from vgpu_kubectl.model.requests import DEFAULT_CLASSES, DeviceClassIndex, parse_requests
@@ -153,7 +154,7 @@ class ChargeCalculator:
         elif not self._classes.is_complete and asked.device_class not in self._classes.selectors:
             self.doubt = "an upper bound, because you lack permission to list DeviceClasses"
         elif sizes.may_overestimate(asked, selectors, self._hardware):
-            self.doubt = (
+            self.doubt = markup(
                 "an upper bound, because a selector on a UUID or PCI address narrows it only with `==` or `in` and known values"
             )
         for result in (matching.evaluate(selectors, device.known) for device in devices):

@@ -23,6 +23,7 @@ from vgpu_kube.pods.short_form import (
     written_limits,
 )
 from vgpu_kubectl.advice import risks, strategies
+from vgpu_kubectl.markup import Code, join, markup
 from vgpu_kubectl.model.amounts import format_quantity, quantity
 from vgpu_kubectl.model.messages.explanation import Clause, Explanation
 from vgpu_kubectl.model.sizes import Size, is_saving
@@ -97,13 +98,15 @@ def plan_change(
         wanted[MAX_MEMORY] = wanted[MEMORY]  # The webhook rejects a maximum below the share.
     replaced = {PERCENT: "0"} if memory_bytes and memory_resource(limits) == PERCENT else {}
     if _is_short_form(limits):
-        edit = f"{f'replace `{PERCENT}` by' if replaced else 'set'} {_pairs(wanted)} in the limits of container {container}"
+        edit = markup(
+            t"{markup(t'replace `{PERCENT}` by') if replaced else 'set'} {_pairs(wanted)} in the limits of container {container}"
+        )
         edit += "" if CORES in limits else _new_compute_limit(cores_percent)
     elif not LEGACY_RESOURCES.isdisjoint(limits):
         edit = _legacy_edit(limits, container, memory_bytes, cores_percent)
     else:
         capacities = _pairs({name.partition("/")[2]: amount for name, amount in wanted.items()})
-        edit = f"use a copy of {' or '.join(_claim_sources(pod, container)) or 'its claim'} with {capacities}"
+        edit = markup(t"use a copy of {join(' or ', _claim_sources(pod, container)) or 'its claim'} with {capacities}")
     command = _command(pod, controller, written, wanted | replaced) if _is_short_form(_resources(written, "limits")) else ""
     edited_bytes = {container: memory_bytes} if memory_bytes else {}
     return _plan_edit(pod, controller, _placed(edit, pod, controller), command, _new_shares(pod, edited_bytes))
@@ -131,8 +134,8 @@ def plan_whole_gpus(pod: Document, controller: Controller | None, container: str
     limits = limits or _resources(_container(pod["spec"], container), "limits")
     removed = [name for name in (MEMORY, PERCENT, CORES, COUNT, MAX_MEMORY) if name in limits]
     added = {} if has_gpu_as_count(limits) else {GPU: written_count(limits)}
-    edit = f"remove {' and '.join(f'`{name}`' for name in removed)} from the limits of container {container}"
-    edit += f", and add {_pairs(added)}" if added else ""
+    edit = markup(t"remove {join(' and ', map(Code, removed))} from the limits of container {container}")
+    edit += markup(t", and add {_pairs(added)}") if added else ""
     command = _command(pod, controller, written, dict.fromkeys(removed, "0") | added) if written else ""
     return _plan_edit(pod, controller, _placed(edit, pod, controller), command, ())
 
@@ -163,12 +166,18 @@ def _plan_share(
     written = _container(_written_spec(pod, controller), container)
     limits = _resources(written or _container(pod["spec"], container), "limits") or _recorded_limits(pod, container)
     if replaced := sorted(name for name in limits if name.startswith(_IMPLICIT_RESOURCE) or name in LEGACY_RESOURCES):
-        edit, is_settable = f"replace {', '.join(replaced)} by {_pairs(wanted)} in the limits of container {container}", False
+        edit, is_settable = (
+            markup(t"replace {', '.join(replaced)} by {_pairs(wanted)} in the limits of container {container}"),
+            False,
+        )
     elif GPU in limits or _is_short_form(limits):
-        edit, is_settable = f"add {_pairs(wanted)} to the limits of container {container}", bool(written)
+        edit, is_settable = markup(t"add {_pairs(wanted)} to the limits of container {container}"), bool(written)
     else:
         claim = " or ".join(_claim_sources(pod, container)) or "its claim"
-        edit, is_settable = f"replace the use of {claim} by {_pairs(wanted)} in the limits of container {container}", False
+        edit, is_settable = (
+            markup(t"replace the use of {claim} by {_pairs(wanted)} in the limits of container {container}"),
+            False,
+        )
     edit += _new_compute_limit(quantity(wanted.get(CORES, 0)))
     command = _command(pod, controller, written, wanted) if is_settable else ""
     return _plan_edit(pod, controller, _placed(edit, pod, controller), command, _new_shares(pod, {container: memory_bytes}))
@@ -281,8 +290,8 @@ def _legacy_edit(limits: Document, container: str, memory_bytes: int | None, cor
     names = HAMI if VGPU_MANAGER.all.isdisjoint(limits) else VGPU_MANAGER
     amounts = {names.memory: memory_bytes and memory_bytes >> 20, names.cores: cores_percent}
     lines = _pairs({name: str(amount) for name, amount in amounts.items() if amount})
-    verb = f"replace `{names.memory_percent}` by" if memory_bytes and names.memory_percent in limits else "set"
-    return f"{verb} {lines} in the limits of container {container}{' (memory in MiB)' if memory_bytes else ''}"
+    verb = markup(t"replace `{names.memory_percent}` by") if memory_bytes and names.memory_percent in limits else "set"
+    return markup(t"{verb} {lines} in the limits of container {container}{' (memory in MiB)' if memory_bytes else ''}")
 
 
 def _new_compute_limit(cores_percent: int | None) -> str:
@@ -302,8 +311,8 @@ def _short_form(memory_bytes: int | None, cores_percent: int | None) -> dict[str
 def _placed(edit: str, pod: Document, controller: Controller | None) -> str:
     """Returns the edit with the object that it applies to. The resources of a pod and the template of a Job are immutable."""
     if controller is None:
-        return f"{edit}, and recreate pod {pod['metadata']['name']}"
-    return f"in {controller}, {edit}{', and recreate the Job' if controller.kind == 'Job' else ''}"
+        return markup(t"{edit}, and recreate pod {pod['metadata']['name']}")
+    return markup(t"in {controller}, {edit}{', and recreate the Job' if controller.kind == 'Job' else ''}")
 
 
 def _command(pod: Document, controller: Controller | None, written: Document, wanted: dict[str, str]) -> str:
@@ -378,7 +387,7 @@ def _field(document: Document, name: str) -> Document:
 
 
 def _pairs(amounts: dict[str, str]) -> str:
-    return " and ".join(f"`{name}: {amount}`" for name, amount in amounts.items())
+    return join(" and ", (Code(f"{name}: {amount}") for name, amount in amounts.items()))
 
 
 def _assignments(amounts: dict[str, str]) -> str:

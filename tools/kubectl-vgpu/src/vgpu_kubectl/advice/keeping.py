@@ -10,6 +10,7 @@ from vgpu_kubectl.advice.edits import Replicas
 from vgpu_kubectl.advice.facts import Facts
 from vgpu_kubectl.advice.suggestion import workload_command
 from vgpu_kubectl.extensions.target import Target
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import Explanation, Part
 from vgpu_kubectl.model.sizes import RequestedTotals
 from vgpu_kubectl.output.lists import listed
@@ -28,9 +29,12 @@ def plan_keeping(facts: Facts, replicas: Replicas, target: Target, totals: Reque
     """Plans the next step towards a manifest with these totals. It is the edit only if all replicas run and hold them."""
     if replicas.waiting:
         obstacle: Part = Explanation(
-            "keep its manifest as it is until all replicas run and hold this size", f"not running: {listed(replicas.waiting)}"
+            "keep its manifest as it is until all replicas run and hold this size",
+            f"not running: {listed(replicas.waiting)}",
         )
-        return Keeping(obstacles=[obstacle, f"`kubectl vgpu why {replicas.waiting[0]} -n {target.namespace}` says what it lacks"])
+        return Keeping(
+            obstacles=[obstacle, markup(t"`kubectl vgpu why {replicas.waiting[0]} -n {target.namespace}` says what it lacks")]
+        )
     shares = replicas.shares_of(target.container)
     sized = ((replica, share, totals.applied_to(share.limit).or_more(share.limit)) for replica, share in shares)
     needs = [Shortfall(replica, share, size, size.memory_bytes) for replica, share, size in sized if size != share.limit]

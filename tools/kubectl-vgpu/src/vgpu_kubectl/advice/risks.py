@@ -7,6 +7,7 @@
 from collections.abc import Iterable, Sequence
 
 from vgpu_kube.documents import Document
+from vgpu_kubectl.markup import join, markup
 from vgpu_kubectl.model.installed.managers import find_manager
 from vgpu_kubectl.model.messages.explanation import Because, Clause, Explanation, Step
 from vgpu_kubectl.model.objects.workloads import owner_of
@@ -16,7 +17,7 @@ OUTAGE = f"a running pod stops first, and {_TAKEN} its GPU, that replica is down
 DELETION = f"the pod loses its files outside persistent volumes, and {_TAKEN} its GPU, it cannot start until a GPU is free again"
 SHRINKING = f"{_TAKEN} the released capacity, the share cannot grow back"
 # It precedes the command that labels a node for vgpu-manager.
-SECOND_STACK = "two stacks would allocate the same GPUs (docs/migrate/node-by-node.md), so if no other serves that node"
+SECOND_STACK = markup("two stacks would allocate the same GPUs (docs/migrate/node-by-node.md), so if no other serves that node")
 _MAX_NAMED = 3
 
 
@@ -44,14 +45,14 @@ def name_competitors(risks: Sequence[str], competitors: Sequence[str], *, sees_a
     more = f" and {len(competitors) - _MAX_NAMED} more" if competitors[_MAX_NAMED:] else ""
     facts = [f"pending now: {', '.join(competitors[:_MAX_NAMED])}{more}"] if competitors else []
     facts += [] if sees_all else ["you cannot see the pending pods of other namespaces"]
-    return (*risks[:-1], f"{risks[-1]} ({'; '.join(facts)})") if risks and facts else tuple(risks)
+    return (*risks[:-1], markup(t"{risks[-1]} ({join('; ', facts)})")) if risks and facts else tuple(risks)
 
 
 def explain_with_risks(edit: str, risks: Sequence[str], command: str, notes: Sequence[Clause] = ()) -> Explanation:
     """Returns the edit, its notes, its risks and its command, in this order. Only the edit is required."""
     if not risks:
         return Explanation(Step(edit, (command,)) if command else edit, *notes)
-    return Explanation(edit, *notes, f"risk: {risks[0]}", *risks[1:], command and Step("if you accept that", (command,)))
+    return Explanation(edit, *notes, markup(t"risk: {risks[0]}"), *risks[1:], command and Step("if you accept that", (command,)))
 
 
 def _queue_order(pod: Document) -> tuple[int, str]:

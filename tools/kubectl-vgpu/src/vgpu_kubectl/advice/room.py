@@ -11,6 +11,7 @@ from functools import partial
 from typing import NamedTuple
 
 from vgpu_kube.share_size import MIN_MEMORY_BYTES
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT, Gpu
 from vgpu_kubectl.model.devices.room import NOISE_BYTES
@@ -78,10 +79,10 @@ class GpuRoom:
         clauses = [f"{self} has {free} left{'' if self.free.cores_percent else ', but no compute'}"]
         if self.lent_bytes:
             lent = f"{format_quantity(self.lent_bytes)} of that ({listed(self.borrowers)})"
-            clauses.append(f"borrowers use {lent}, and a share that needs it stops them")
+            clauses.append(markup(t"borrowers use {lent}, and a share that needs it stops them"))
         others = [(name, held) for name, held in Counter(self.holders).most_common() if name != own]
         if others:
-            clauses.append(f"shares on it: {listed([f'{name} {format_quantity(held)}' for name, held in others])}")
+            clauses.append(f"shares on it: {listed([markup(t'{name} {format_quantity(held)}') for name, held in others])}")
         if self.foreign_bytes:
             clauses.append(f"processes outside all shares use {format_quantity(self.foreign_bytes)} of it")
         return clauses if self.is_exact else [*clauses, "you cannot see what other namespaces hold of it"]
@@ -95,7 +96,7 @@ class Allowance:
     free_percent: int | None = None
 
     def describe(self) -> str:
-        return f"the namespace's GPU budget has {RequestedTotals(self.free_bytes, self.free_percent).describe()} left"
+        return markup(t"the namespace's GPU budget has {RequestedTotals(self.free_bytes, self.free_percent).describe()} left")
 
 
 def is_oversubscribed(source: PublishedGpu | ClaimReading | None) -> bool:

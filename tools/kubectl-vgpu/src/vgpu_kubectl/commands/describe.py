@@ -6,6 +6,7 @@ from dataclasses import asdict
 
 from rich.console import RenderableType
 
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import UNKNOWN, format_duration, format_gib, format_percent, format_replicas
 from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.pod_parts import ContainerGpu, GpuAmount
@@ -90,7 +91,7 @@ def _usage_rows(use: DeviceUsage) -> Iterator[_Row]:
     if use.virtual_memory_used_bytes:
         yield "", format_gib(use.virtual_memory_used_bytes), "", "in addition, in the node's main memory"
     if excess := excess_bytes(use):
-        yield "overrun", format_gib(excess), "", "above the limit; see `kubectl vgpu why`"
+        yield "overrun", format_gib(excess), "", markup("above the limit; see `kubectl vgpu why`")
     elif use.memory_max_bytes and (borrowed := (use.memory_used_bytes or 0) - (use.memory_limit_bytes or 0)) > 0:
         yield "borrowed", format_gib(borrowed), "", "above its share; other shares can take it back"
 

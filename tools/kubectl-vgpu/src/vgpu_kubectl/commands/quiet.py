@@ -37,7 +37,7 @@ def quiet(options: argparse.Namespace, api: Api) -> CommandResult:
         if api.now() >= deadline:
             raise ApiFailed(
                 f"pods on {options.node} are still terminating: {listed(sorted(terminating))}; check the node's kubelet, or "
-                "cordon the node if new pods keep terminating"
+                f"cordon the node if new pods keep terminating"
             )
         time.sleep(_POLL_S)
         terminating = _terminating_pods(api, options.node)

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from rich.console import RenderableType
 
 from vgpu_kube.documents import Document
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model import summary
 from vgpu_kubectl.model.cluster import Cluster
 from vgpu_kubectl.model.devices.room import as_document
@@ -22,7 +23,7 @@ from vgpu_kubectl.output.terminal.answer import CommandResult
 _MAX_GPUS = 64
 _MAX_NODES = _MAX_NAMESPACES = 30
 _BUDGET_OMITS = "A budget omits the GPUs of a device plugin. Limit those with a ResourceQuota."
-_DRAINS_UNKNOWN = (
+_DRAINS_UNKNOWN = markup(
     "An unallocated GPU may be drained: vgpuctl cannot see DeviceTaintRules or a cordon. `kubectl vgpu top` shows the rules."
 )
 
@@ -79,7 +80,9 @@ def _top_nodes(cluster: Cluster, source: GpuSource, budgets: Budgets, namespace:
     stopped = tuple(plugin for plugin in cluster.classic if plugin.node in names and not plugin.count)
     queried, notes = source.add_use(dataclasses.replace(cluster, gpus=tuple(shown_gpus), classic=stopped), names)
     uses = [use for use in _sum_namespaces(source, cluster, queried, budgets) if namespace in ("", use.namespace)]
-    more = f"Of {len(uses)} namespaces, these {_MAX_NAMESPACES} have the most unused memory. `kubectl vgpu top --all` shows all."
+    more = markup(
+        t"Of {len(uses)} namespaces, these {_MAX_NAMESPACES} have the most unused memory. `kubectl vgpu top --all` shows all."
+    )
     return CommandResult(
         document=None,
         shown=[
@@ -90,8 +93,10 @@ def _top_nodes(cluster: Cluster, source: GpuSource, budgets: Budgets, namespace:
             *borrowing_notes(queried.gpus, namespace),
             *overrun_notes(queried.gpus, namespace),
             *outside_notes(queried.gpus),
-            f"Of {len(nodes)} nodes, these {len(fullest)} are the most allocated. Usage was queried only on them. `kubectl vgpu "
-            f"top --all` shows every GPU, and `kubectl vgpu who {names[0]}` the pods of a node.",
+            markup(
+                t"Of {len(nodes)} nodes, these {len(fullest)} are the most allocated. Usage was queried only on them. "
+                t"`kubectl vgpu top --all` shows every GPU, and `kubectl vgpu who {names[0]}` the pods of a node."
+            ),
             *([tables.device_plugin_table(cluster.classic[:_MAX_NODES], namespace)] if cluster.classic else []),
             *_show_namespaces(uses[:_MAX_NAMESPACES], budgets, cluster),
             *([more] if uses[_MAX_NAMESPACES:] else []),

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import quantity
 from vgpu_kubectl.model.events import is_written_before
 from vgpu_kubectl.model.messages.explanation import Explanation, Part
@@ -98,7 +99,7 @@ def explain_no_pods(workload: Document, creators: Sequence[Document]) -> Part:
     if spec.get("suspend") and (queue := fields.mapping(metadata, "labels").get(_QUEUE)) and "jobTemplate" not in spec:
         return Explanation(
             f"it waits for Kueue in the queue {queue}",
-            f"`kubectl describe workloads -n {metadata['namespace']}` shows the reason: docs/operate/queues.md",
+            markup(t"`kubectl describe workloads -n {metadata['namespace']}` shows the reason: docs/operate/queues.md"),
         )
     causes = {
         "it is suspended (spec.suspend)": spec.get("suspend"),

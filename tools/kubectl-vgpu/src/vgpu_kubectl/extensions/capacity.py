@@ -11,6 +11,7 @@ from vgpu_kube.scheduling.claims import DeviceUse, read_allocations
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kubectl.extensions.obstacles import Obstacle, least, unavoidable
 from vgpu_kubectl.extensions.target import Share, inherited_request
+from vgpu_kubectl.markup import join, markup
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.requests import DeviceClassIndex
@@ -67,11 +68,11 @@ def no_room_to_resize(share: Share, free: Size | None) -> str:
     """
     problem = f"no room on GPU {share.gpu} for an extension"
     if isinstance(free, Unavailable):
-        return f"{problem}: {free.reason}"
-    ratio = f"; {RATIO_ADVICE}" if free and not free.cores_percent and free.memory_bytes >= MINIMUM.memory_bytes else ""
+        return markup(t"{problem}: {free.reason}")
+    ratio = markup(t"; {RATIO_ADVICE}") if free and not free.cores_percent and free.memory_bytes >= MINIMUM.memory_bytes else ""
     if share.own.cores_percent >= WHOLE_PERCENT and not (free and free.cores_percent):
-        return f"{problem}: the pod's own claim has all of the compute, so recreate the pod with fewer `cores`{ratio}"
-    return f"{problem} of this size" + ("" if free is None else f": only {free} are unallocated{ratio}")
+        return markup(t"{problem}: the pod's own claim has all of the compute, so recreate the pod with fewer `cores`{ratio}")
+    return markup(t"{problem} of this size") + ("" if free is None else markup(t": only {free} are unallocated{ratio}"))
 
 
 def no_room_to_attach(node: str, gpu: int | None, needed: Size, free: FreeCapacity | None) -> str:
@@ -80,9 +81,9 @@ def no_room_to_attach(node: str, gpu: int | None, needed: Size, free: FreeCapaci
     if free is None:
         return f"{problem}; {DRY_RUN_ADVICE}"
     fitting = {number: least([room, needed]) for number, room in free.items() if MINIMUM.fits_in(room)}
-    sizes = [f"`--gpu {number} {RequestedTotals(*astuple(size))}`" for number, size in fitting.items()]
+    sizes = [markup(t"`--gpu {number} {RequestedTotals(*astuple(size))}`") for number, size in fitting.items()]
     problem += "".join(f"; GPU {number}: {room.reason}" for number, room in free.items() if isinstance(room, Unavailable))
-    return f"{problem}; the closest sizes that fit: {' or '.join(sizes) or 'none'}"
+    return markup(t"{problem}; the closest sizes that fit: {join(' or ', sizes) or 'none'}")
 
 
 def as_obstacle(share: Share, free: Size) -> Obstacle:

@@ -10,6 +10,7 @@ from vgpu_kubectl.extensions.obstacles import Obstacle, least
 from vgpu_kubectl.extensions.steps import ResizeStep, plan_steps, smaller_sizes
 from vgpu_kubectl.extensions.target import Share
 from vgpu_kubectl.extensions.usage import UNKNOWN, MemoryUse
+from vgpu_kubectl.markup import Command, Markup, join, markup
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.model.sizes import MINIMUM, UNCHANGED, ZERO, RequestedTotals, Size, shrunk_memory_bytes
 from vgpu_state.claims import ComputePolicy
@@ -84,10 +85,10 @@ class StepChooser:
         least_bytes = shrunk_memory_bytes(seen_bytes) if seen_bytes else goal.memory_bytes
         fitting = [size for size in smaller_sizes(self.share) if size.memory_bytes >= least_bytes]
         if nearest := sorted(sorted(fitting, key=lambda size: abs(size.memory_bytes - goal.memory_bytes))[:_MAX_SIZES]):
-            options = " or ".join(
-                format_flags(RequestedTotals(size.memory_bytes, size.cores_percent), command) for size in nearest
+            options = join(
+                " or ", [format_flags(RequestedTotals(size.memory_bytes, size.cores_percent), command) for size in nearest]
             )
-            yield f"these sizes only delete extensions, so they need no room: {options}"
+            yield markup(t"these sizes only delete extensions, so they need no room: {options}")
         elif smaller_sizes(self.share):
             yield "no size that only deletes extensions is known to be enough for the container's peak usage"
 
@@ -121,11 +122,11 @@ class StepChooser:
 
 def format_flags(totals: RequestedTotals, command: str) -> str:
     """Formats the flags that reach these totals, after the command, if any."""
-    return f"`{command} {totals}`" if command else f"`{totals}`"
+    return Markup(Command(f"{command} {totals}")) if command else markup(t"`{totals}`")
 
 
 def format_with_details(headline: str, details: Sequence[str]) -> str:
-    return "\n- ".join(dict.fromkeys([headline, *details]))
+    return join("\n- ", dict.fromkeys([headline, *details]))
 
 
 def _above(amount: int | None, current: int) -> int | None:

@@ -10,6 +10,7 @@ from vgpu_kube.scheduling.devices import read_devices
 from vgpu_kubectl.extensions import capacity
 from vgpu_kubectl.extensions.target import Target, read_target
 from vgpu_kubectl.extensions.usage import Uses, read_memory_uses
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model import services
 from vgpu_kubectl.model.dra_objects import find_classes, find_taint_rules
 from vgpu_kubectl.transport.api import Api
@@ -57,8 +58,10 @@ def check_permitted(api: Api, target: Target) -> None:
     for verb, resource, name in (("patch", "pods", target.name), ("delete", "pods", ""), ("delete", "resourceclaims", "")):
         if not api.is_allowed(verb, resource, name):
             raise Rejected(
-                f"you lack permission to {verb} {f'pod {name}' if name else resource} in namespace {api.namespace}; "
-                "ask an administrator for the permissions in docs/use/resize.md#permissions"
+                markup(
+                    t"you lack permission to {verb} {f'pod {name}' if name else resource} in namespace {api.namespace}; "
+                    t"ask an administrator for the permissions in docs/use/resize.md#permissions"
+                )
             )
 
 

@@ -11,6 +11,7 @@ from vgpu_kubectl.extensions.obstacles import Obstacle, least
 from vgpu_kubectl.extensions.steps import ResizeStep
 from vgpu_kubectl.extensions.target import Extension, Phase, Share, Target
 from vgpu_kubectl.extensions.usage import explain_excess, explain_peak
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.model.sizes import MINIMUM, ZERO, RequestedTotals, Size
 from vgpu_kubectl.transport.errors import Rejected
@@ -71,7 +72,7 @@ def plan_reset(target: Target, *, gpu: int | None) -> Plan:
     shares = [share for share in chosen if share.own != ZERO]
     pending = target.in_phase(Phase.PENDING)
     if chosen and not shares and not pending:
-        raise Rejected(f"GPU {chosen[0].gpu} is attached, so it has no original size; use `kubectl vgpu detach`")
+        raise Rejected(markup(t"GPU {chosen[0].gpu} is attached, so it has no original size; use `kubectl vgpu detach`"))
     allocated = [extension for share in shares for extension in share.extensions]
     return Plan(
         changes=tuple(Change(gpu=share.gpu, before=share.limit, after=share.own) for share in shares),
@@ -84,7 +85,9 @@ def plan_detach(target: Target, *, gpu: int | None) -> Plan:
     own = {share.gpu for share in target.shares if share.own != ZERO}
     attached = sorted({extension.gpu for extension in target.extensions if extension.gpu is not None} - own)
     if gpu in own:
-        raise Rejected(f"GPU {gpu} belongs to the pod's own claim and cannot be detached; use `kubectl vgpu resize POD --reset`")
+        raise Rejected(
+            markup(t"GPU {gpu} belongs to the pod's own claim and cannot be detached; use `kubectl vgpu resize POD --reset`")
+        )
     if not attached:
         raise Rejected(f"{target} has no attached GPU")
     gpu = _choose_gpu(target, gpu, attached)
@@ -113,13 +116,15 @@ def plan_attach(target: Target, free: FreeCapacity | None, obstacles: Sequence[O
     """Plans to attach a GPU. `obstacles` are those that earlier attempts have met."""
     if not target.allows_attach:
         raise Rejected(
-            f"{target} has not opted in to attach; recreate the pod with a claim of DeviceClass {driver.HOTPLUG_CLASS}: "
-            "docs/use/claim-options.md#attach-a-gpu"
+            markup(
+                t"{target} has not opted in to attach; recreate the pod with a claim of DeviceClass {driver.HOTPLUG_CLASS}: "
+                t"docs/use/claim-options.md#attach-a-gpu"
+            )
         )
     _check_none_pending(target)
     held = {share.gpu for share in target.shares}
     if gpu in held:
-        raise Rejected(f"{target} already has GPU {gpu}; use `kubectl vgpu resize`")
+        raise Rejected(markup(t"{target} already has GPU {gpu}; use `kubectl vgpu resize`"))
     if free and gpu is not None and gpu not in free:
         raise Rejected(f"node {target.node} has no shares of GPU {gpu}; {_use_gpu(list(free))}")
     add = Addition(size=size, gpu=gpu, no_room=capacity.no_room_to_attach(target.node, gpu, size, None))
@@ -138,9 +143,11 @@ def _check_none_pending(target: Target) -> None:
 def choose_share(target: Target, gpu: int | None) -> Share:
     if not target.shares:
         advice = (
-            "use `kubectl vgpu attach`" if target.allows_attach else "recreate the pod with a claim of DeviceClass vgpu-manager"
+            markup("use `kubectl vgpu attach`")
+            if target.allows_attach
+            else "recreate the pod with a claim of DeviceClass vgpu-manager"
         )
-        raise Rejected(f"{target} has no GPU share; {advice}")
+        raise Rejected(markup(t"{target} has no GPU share; {advice}"))
     shares = {share.gpu: share for share in target.shares}
     return shares[_choose_gpu(target, gpu, list(shares))]
 
@@ -192,7 +199,7 @@ def _impossible(target: Target, choice: StepChooser, *, is_free_known: bool) -> 
         )
     nearest = choice.rounded_up()
     details = (
-        [f"the closest size with an extension is {format_flags(nearest[0], choice.command)}"]
+        [markup(t"the closest size with an extension is {format_flags(nearest[0], choice.command)}")]
         if nearest
         else [obstacle.cause for obstacle in choice.obstacles]
     )
@@ -209,9 +216,9 @@ def _no_room_to_resize(target: Target, choice: StepChooser, step: ResizeStep, *,
     details = [*(obstacle.cause for obstacle in obstacles), *_explain_need(target, share, step)]
     if closest:
         condition = "" if is_free_known else ", if the GPU has room"
-        details.append(f"the closest size that fits is {format_flags(closest[0], choice.command)}{condition}")
+        details.append(markup(t"the closest size that fits is {format_flags(closest[0], choice.command)}{condition}"))
     elif choice.is_growth and any(obstacle.is_gpu_full for obstacle in obstacles) and share.own.cores_percent < WHOLE_PERCENT:
-        details += [f"if the GPU has free memory but no free compute, {capacity.RATIO_ADVICE}", capacity.DRY_RUN_ADVICE]
+        details += [markup(t"if the GPU has free memory but no free compute, {capacity.RATIO_ADVICE}"), capacity.DRY_RUN_ADVICE]
     if not choice.is_growth or (len(share.extensions) >= MAX_EXTENSIONS and not closest):
         details += choice.explain_smaller_sizes(after, choice.command)
     return NoRoom(format_with_details(f"cannot resize {target} from {share.limit} to {after}", details), _advised(share, closest))
@@ -226,7 +233,7 @@ def _explain_need(target: Target, share: Share, step: ResizeStep) -> Iterator[st
     if step.remove:
         is_at_most = len(share.extensions) >= MAX_EXTENSIONS
         reason = f"a share has at most {MAX_EXTENSIONS} extensions" if is_at_most else "a claim cannot be modified"
-        yield f"{reason}, so the change replaces an extension, and briefly needs room for the new one too"
+        yield markup(t"{reason}, so the change replaces an extension, and briefly needs room for the new one too")
     for extension in _releasing(target, [share.gpu]):
         yield f"extension {extension.claim} still holds {extension.size} until the container's usage fits"
 
@@ -240,7 +247,7 @@ def _no_room_to_attach(
     if full is None:
         sizes = [most] if _admits(obstacles, most) else []
         condition = "" if is_free_known else ", if a GPU has room"
-        details += [f"the closest size that fits is `{RequestedTotals(*astuple(size))}`{condition}" for size in sizes]
+        details += [markup(t"the closest size that fits is `{RequestedTotals(*astuple(size))}`{condition}") for size in sizes]
     else:
         closest = {number: least([most, room]) for number, room in full.items() if MINIMUM.fits_in(room)}
         offered = {number: size if _admits(obstacles, size) else ZERO for number, size in closest.items()}

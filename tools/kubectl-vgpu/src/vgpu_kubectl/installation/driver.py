@@ -8,6 +8,7 @@ from vgpu_kube.documents import Document
 from vgpu_kubectl.advice.risks import SECOND_STACK
 from vgpu_kubectl.installation.readiness import read_pod_faults
 from vgpu_kubectl.installation.reading import on_node, read_installation
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.events import NO_MODULE, explain_known_messages
 from vgpu_kubectl.model.installed.workloads import Installation, services_of
 from vgpu_kubectl.model.messages.explanation import Explanation, Part, Step, add_component
@@ -19,7 +20,7 @@ from vgpu_kubectl.transport.errors import ApiFailed, NotFound
 from vgpu_state import driver
 from vgpu_state.errors import FULL_ERRNOS
 
-UNINSTALLED = Explanation(f"the DRA driver {driver.NAME} is not installed", "install it: docs/operate/setup.md")
+UNINSTALLED = Explanation(f"the DRA driver {driver.NAME} is not installed", markup("install it: docs/operate/setup.md"))
 # Maps a word in an error of Prepare to the container that Prepare needs. Its component has the same name.
 _HELPERS = {"gpu-setup": "gpu-setup", "MPS": "mps"}
 
@@ -102,7 +103,8 @@ def read_disk_faults(api: Api, node: str) -> tuple[Explanation, ...]:
     }
     return tuple(
         Explanation(
-            f"dra-plugin cannot write to the disk of {node} ({error})", f"`kubectl vgpu doctor {node}` names the directory"
+            f"dra-plugin cannot write to the disk of {node} ({error})",
+            markup(t"`kubectl vgpu doctor {node}` names the directory"),
         )
         for error in sorted(errors.difference(FULL_ERRNOS))
     )
@@ -123,7 +125,7 @@ def _faults_by_slices(api: Api, node: str) -> tuple[Explanation, ...]:
     return (
         Explanation(
             f"{node} has no ResourceSlices of the DRA driver {driver.NAME}, so the driver is probably not running there",
-            f"ask an administrator to run `kubectl vgpu doctor {node}`",
+            markup(t"ask an administrator to run `kubectl vgpu doctor {node}`"),
         ),
     )
 
@@ -135,8 +137,10 @@ def _explain_absence(api: Api, installation: Installation, node: str) -> Symptom
     labels = _absent_labels(api, daemon_set, node) if daemon_set else ""
     fact = f"no vgpu-manager pod with dra-plugin runs on {node}"
     if labels:
-        return Symptom(Explanation(fact, Step(f"{SECOND_STACK}, label it", (f"kubectl label node {node} {labels}",))))
-    return Symptom(Explanation(fact, f"run `kubectl vgpu doctor {node}`"))
+        return Symptom(
+            Explanation(fact, Step(markup(t"{SECOND_STACK}, label it"), (markup(t"kubectl label node {node} {labels}"),)))
+        )
+    return Symptom(Explanation(fact, markup(t"run `kubectl vgpu doctor {node}`")))
 
 
 def _absent_labels(api: Api, daemon_set: Document, node: str) -> str:

@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from vgpu_kubectl.advice import risks
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.cluster import Cluster, DevicePluginNode
 from vgpu_kubectl.model.messages.explanation import Explanation, Part
 from vgpu_kubectl.model.objects.plugin_resources import resource_in_taint
@@ -19,7 +20,7 @@ from vgpu_kubectl.output.lists import MAX_LISTED, listed
 NO_ENDPOINT = re.compile(r"endpoint not found in cache for a registered resource: (nvidia\.com/[\w.+-]*\w)")
 """kubelet's error for a container that such a pod blocks."""
 
-_PAGE = "docs/migrate/node-by-node.md#if-you-skip-the-drain"
+_PAGE = markup("docs/migrate/node-by-node.md#if-you-skip-the-drain")
 _RETURN = "GPUs return within six minutes unless it restarts"
 
 
@@ -49,17 +50,19 @@ def explain(plugins: Iterable[DevicePluginNode], *, hidden: Collection[str]) -> 
         elif is_recent:
             yield fact, f"wait: the {_RETURN}"
         elif "pods" in hidden:
-            advice = f"ask an administrator to run `kubectl vgpu doctor {nodes[0]}`, which names the pod to delete: {_PAGE}"
-            yield f"{fact}, and while a pod of another namespace still holds one of its devices, {effect}", advice
+            advice = markup(
+                t"ask an administrator to run `kubectl vgpu doctor {nodes[0]}`, which names the pod to delete: {_PAGE}"
+            )
+            yield markup(t"{fact}, and while a pod of another namespace still holds one of its devices, {effect}"), advice
         else:
-            yield f"{fact}, and no pod holds its devices any longer", "wait: the node recovers within a minute"
+            yield markup(t"{fact}, and no pod holds its devices any longer"), "wait: the node recovers within a minute"
 
 
 def notes(cluster: Cluster, hidden: Collection[str]) -> list[str]:
     """Returns a sentence about each stopped plugin, for a view of the cluster's GPUs."""
     plugins = [] if "nodes" in hidden else find_stopped(cluster)
     facts = (fact for fact, _ in explain(plugins, hidden=hidden))
-    return [f"{fact[0].upper()}{fact[1:]}. `kubectl vgpu doctor` has the remedy." for fact in facts]
+    return [markup(t"{fact[0].upper()}{fact[1:]}. `kubectl vgpu doctor` has the remedy.") for fact in facts]
 
 
 def _advise_deletion(pods: Sequence[str]) -> Explanation:

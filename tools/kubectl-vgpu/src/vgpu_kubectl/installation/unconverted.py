@@ -7,13 +7,14 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.pods import short_form
 from vgpu_kubectl.advice import risks
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.installed.converters import SkipCause
 from vgpu_kubectl.model.messages.explanation import Explanation
 from vgpu_kubectl.output.commands import delete_pod_command
 
-WITHOUT_SHARE = (
-    f"if the cluster no longer has shares, replace {short_form.MEMORY} by {short_form.GPU} in the limits of each workload; "
-    "`kubectl vgpu why POD` prints the change"
+WITHOUT_SHARE = markup(
+    t"if the cluster no longer has shares, replace {short_form.MEMORY} by {short_form.GPU} in the limits of each workload; "
+    t"`kubectl vgpu why POD` prints the change"
 )
 # By the kind of the pod's controller.
 _RISKS = {"Job": "a Job counts a deleted pod as failed", None: "a pod without a controller is lost if its copy is rejected"}
@@ -26,7 +27,7 @@ def advise(cause: SkipCause, edit: str, pods: Sequence[Document], *, has_command
     kinds = {(fields.controller(pod) or {}).get("kind") for pod in pods}
     risk = ", and ".join(risk for kind, risk in _RISKS.items() if kind in kinds)
     command = " && ".join(map(_command, pods)) if has_command else ""
-    recreation = risks.explain_with_risks(f"then {edit}" if cause.first else edit, [risk] if risk else [], command)
+    recreation = risks.explain_with_risks(markup(t"then {edit}") if cause.first else edit, [risk] if risk else [], command)
     return Explanation(cause.first, recreation, cause.otherwise)
 
 

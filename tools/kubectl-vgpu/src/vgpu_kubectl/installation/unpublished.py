@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
 from vgpu_kubectl.installation.samples import parse_samples
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import Explanation, Part, add_component
 from vgpu_kubectl.output.lists import listed
 
@@ -11,10 +12,14 @@ MIG_MODE = "mig-mode"
 _METRIC = "vgpu_dra_unpublished_gpus"
 _MIG_REMEDY = Explanation(
     add_component("gpu-setup").after("for MIG devices, "),
-    "then create instances, or set the feature gate DynamicMIG=true (Helm: featureGates.DynamicMIG=true) to have them created on "
-    "demand: docs/operate/mig.md",
-    "for shares or whole GPUs, disable the mode with `nvidia-smi -i NUMBER -mig 0`, during which no GPU pod can start on the "
-    "node: docs/operate/gpu-health.md#reset-a-gpu-or-change-its-mig-mode",
+    markup(
+        "then create instances, or set the feature gate DynamicMIG=true (Helm: featureGates.DynamicMIG=true) to have them "
+        "created on demand: docs/operate/mig.md"
+    ),
+    markup(
+        "for shares or whole GPUs, disable the mode with `nvidia-smi -i NUMBER -mig 0`, during which no GPU pod can start on the "
+        "node: docs/operate/gpu-health.md#reset-a-gpu-or-change-its-mig-mode"
+    ),
 )
 
 
@@ -44,4 +49,7 @@ def explain(gpus: Collection[UnpublishedGpu]) -> Iterator[tuple[str, Part]]:
             _MIG_REMEDY,
         )
     if names := [f"{gpu.node}/{gpu.number}" for gpu in sorted(gpus) if gpu.reason != MIG_MODE]:
-        yield f"these GPUs are not published: {listed(names)}", 'dra-plugin logs the reason as "devices are not published"'
+        yield (
+            f"these GPUs are not published: {listed(names)}",
+            'dra-plugin logs the reason as "devices are not published"',
+        )

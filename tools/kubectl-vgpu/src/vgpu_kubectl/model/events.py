@@ -12,6 +12,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.extension import REASON_SHRINK_PENDING
 from vgpu_kube.fields import claim_names
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import Explanation, It
 from vgpu_kubectl.model.messages.foreign import parse_message
 from vgpu_kubectl.model.objects.conditions import changed_at, find_condition, is_true
@@ -21,7 +22,7 @@ NO_ROOM = "cannot allocate all claims"  # in the scheduler's message
 STALE_ALLOCATION = "VgpuStaleAllocation"
 _MAX_LISTED = 3
 _TO_SECONDS = len("2026-01-01T00:00:00")
-_ASK = "if that lasts, an administrator finds the cause with `kubectl vgpu doctor`"
+_ASK = markup("if that lasts, an administrator finds the cause with `kubectl vgpu doctor`")
 _UNREGISTERED = Explanation("dra-plugin is not registered with kubelet on its node", _ASK)
 NO_MODULE = Explanation(
     "NVIDIA's kernel module is not loaded on its node, as after a kernel update",
@@ -30,7 +31,7 @@ NO_MODULE = Explanation(
 _LINGERING = Explanation(
     "a deleted pod still runs on its GPU",
     "the node keeps that capacity reserved until the container has exited",
-    "an administrator finds its process with `kubectl vgpu doctor`",
+    markup("an administrator finds its process with `kubectl vgpu doctor`"),
 )
 # dra-plugin looks for deleted claims at least every ten minutes. It releases a whole GPU or a MIG device only at the second look.
 _STILL_HELD = Explanation(
@@ -62,7 +63,7 @@ _MEANINGS = {
     'allocations.manager.nvidia.com" denied': (
         Explanation(
             It("waits for the GPU budget of its namespace, and the scheduler retries by itself"),
-            "`kubectl vgpu top` shows the budget",
+            markup("`kubectl vgpu top` shows the budget"),
         )
     ),
 }

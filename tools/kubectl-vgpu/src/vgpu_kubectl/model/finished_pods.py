@@ -10,11 +10,12 @@ from collections.abc import Callable, Iterable, Iterator
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import Explanation
 
 REMEDY = Explanation(
     "save their logs, and delete them",
-    "a Job's ttlSecondsAfterFinished deletes them for you: docs/use/claim-options.md#finished-pods-on-a-shared-claim",
+    markup("a Job's ttlSecondsAfterFinished deletes them for you: docs/use/claim-options.md#finished-pods-on-a-shared-claim"),
 )
 _MAX_NAMED = 5
 

@@ -9,6 +9,7 @@ from urllib.parse import urlencode
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
+from vgpu_kubectl.markup import join, markup
 from vgpu_kubectl.model.amounts import format_duration
 from vgpu_kubectl.model.installed.location import VARIABLE, find_installation
 from vgpu_kubectl.model.installed.pool import find_outside
@@ -50,7 +51,7 @@ class NoUsage:
     def describe(self, remedies: RemedyAdapter | None = None) -> str:
         """Returns it as text. Without `remedies`, its remedy has the form that holds for any installation."""
         remedy = remedies.adapt(self.remedy) if remedies else Explanation(self.remedy)
-        return "; ".join([f"{self.fact}: {self.error}" if self.error else self.fact, *map(str, remedy.clauses)])
+        return join("; ", [markup(t"{self.fact}: {self.error}") if self.error else self.fact, *map(str, remedy.clauses)])
 
 
 OUTSIDE = NoUsage("no monitor runs outside the pool")
@@ -181,7 +182,7 @@ def _query_monitor(api: Api, monitors_on: Callable[[str], list[Document]], node:
             return _ABSENT
         paths = [path for pod in monitors for name, path in http_endpoints(pod, usage.PATH) if name == "monitor"]
         if not paths:
-            return NoUsage("the monitor is not running", "see `kubectl vgpu doctor`")
+            return NoUsage("the monitor is not running", markup("see `kubectl vgpu doctor`"))
         return api.read(paths[-1], timeout_s=timeout_s)
     except Forbidden:
         return _FORBIDDEN
@@ -247,7 +248,7 @@ def _with_one_error(answers: Mapping[str, NodeUsage | NoUsage]) -> Mapping[str, 
     if len(set(failed.values())) < 2:
         return answers
     node, first = next(iter(failed.items()))
-    return {**answers, **dict.fromkeys(failed, replace(first, fact=f"{first.fact}; on {node}"))}
+    return {**answers, **dict.fromkeys(failed, replace(first, fact=markup(t"{first.fact}; on {node}")))}
 
 
 def _fault_notes(answers: Mapping[str, NodeUsage | NoUsage], published: Collection[str], remedies: RemedyAdapter) -> list[str]:
@@ -263,7 +264,9 @@ def _fault_notes(answers: Mapping[str, NodeUsage | NoUsage], published: Collecti
             nodes_by_fault["not measured" if answer == OUTSIDE else state, describe(answer)].append(node)
         elif node not in published:
             nodes_by_fault[state, _NOT_PUBLISHED + describe(answer)].append(node)
-    return [f"GPU usage{_where(nodes, len(answers))} is {state}: {fault}." for (state, fault), nodes in nodes_by_fault.items()]
+    return [
+        markup(t"GPU usage{_where(nodes, len(answers))} is {state}: {fault}.") for (state, fault), nodes in nodes_by_fault.items()
+    ]
 
 
 def _age_notes(published: Iterable[NodeUsage]) -> list[str]:

@@ -6,6 +6,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
 from vgpu_kube.pods.short_form import generated_templates
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.documents import format_taint, gpu_number
 from vgpu_kubectl.model.messages.explanation import Explanation
 from vgpu_kubectl.model.objects.containers import Symptom, advise_on_broken_gpu, advise_on_driver
@@ -19,7 +20,7 @@ GpuLocation = tuple[str, int | None]
 REFERENCE = "name the claim in resources.claims of a container, or remove it from the pod"
 REPLACE_GPU = Explanation(
     "if a pod's program fails or hangs, delete the pod, which stops all its containers",
-    "its replacement starts when a healthy GPU has room: docs/operate/gpu-health.md",
+    markup("its replacement starts when a healthy GPU has room: docs/operate/gpu-health.md"),
 )
 _LOST = f"{driver.NAME}/gpu-lost"
 _HEALTH_TAINTS = (_LOST, f"{driver.NAME}/xid", f"{driver.NAME}/ecc", f"{driver.NAME}/recovery-action")

@@ -2,11 +2,12 @@
 
 from collections.abc import Iterable
 
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_gib, format_gib_figure
 from vgpu_kubectl.model.cluster import Gpu, GpuHolder
 
 MARK = "+"
-LEGEND = f"{MARK} borrows idle memory, up to its MAX: docs/use/borrowing.md"
+LEGEND = markup(t"{MARK} borrows idle memory, up to its MAX: docs/use/borrowing.md")
 _MAX_LISTED = 5
 
 
@@ -16,7 +17,7 @@ def borrowing_notes(gpus: Iterable[Gpu], namespace: str) -> list[str]:
     loans.sort(key=lambda pair: pair[1].borrowed_bytes, reverse=True)
     lines = [_line(gpu, holder, namespace) for gpu, holder in loans[:_MAX_LISTED]]
     if len(loans) > _MAX_LISTED:
-        lines.append(f"  {len(loans) - _MAX_LISTED} more shares borrow. `top pods` shows them all.")
+        lines.append(markup(t"  {len(loans) - _MAX_LISTED} more shares borrow. `top pods` shows them all."))
     return lines
 
 

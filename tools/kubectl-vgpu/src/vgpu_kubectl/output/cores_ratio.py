@@ -1,8 +1,9 @@
 """Names the setting that lets more shares use a GPU whose compute is reserved while it has free memory. Pure."""
 
 from vgpu_kube.pods.short_form import DEFAULT_CORES_PERCENT
+from vgpu_kubectl.markup import markup
 
-_PAGE = "docs/use/claims.md#more-than-ten-shares"
+_PAGE = markup("docs/use/claims.md#more-than-ten-shares")
 _STEP_PERCENT = 200
 _MAX_RATIO_PERCENT = 1000
 
@@ -15,7 +16,7 @@ def advise_ratio(*, needed_percent: int, free_percent: int, ratio_percent: int |
     """
     if not free_percent < needed_percent <= DEFAULT_CORES_PERCENT or (ratio_percent or 0) >= _MAX_RATIO_PERCENT:
         return ""
-    value = "a higher `deviceCoresRatio`"
+    value = markup("a higher `deviceCoresRatio`")
     if ratio_percent is not None:
-        value = f"`deviceCoresRatio: {min(ratio_percent + _STEP_PERCENT, _MAX_RATIO_PERCENT)}`"
-    return f"an administrator can let more shares reserve compute with {value}, which restarts nothing: {_PAGE}"
+        value = markup(t"`deviceCoresRatio: {min(ratio_percent + _STEP_PERCENT, _MAX_RATIO_PERCENT)}`")
+    return markup(t"an administrator can let more shares reserve compute with {value}, which restarts nothing: {_PAGE}")

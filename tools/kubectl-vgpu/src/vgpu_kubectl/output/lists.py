@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
+from vgpu_kubectl.markup import join, markup
 from vgpu_kubectl.model.messages.explanation import Explanation
 
 MAX_LISTED = 5
@@ -9,7 +10,7 @@ MAX_LISTED = 5
 
 def listed(names: Sequence[str], separator: str = ", ") -> str:
     """Joins the first names, and adds the number of the others."""
-    return separator.join(names[:MAX_LISTED]) + _count_others(names)
+    return join(separator, names[:MAX_LISTED]) + _count_others(names)
 
 
 def listed_as_clauses(names: Sequence[str]) -> Explanation:
@@ -22,7 +23,7 @@ def listed_by_cause(causes: Mapping[str, str]) -> str:
     names: dict[str, list[str]] = {}
     for name, cause in causes.items():
         names.setdefault(cause, []).append(name)
-    return listed([f"{listed(group)}: {cause}" for cause, group in names.items()], "; ")
+    return listed([markup(t"{listed(group)}: {cause}") for cause, group in names.items()], "; ")
 
 
 def _count_others(names: Sequence[str]) -> str:

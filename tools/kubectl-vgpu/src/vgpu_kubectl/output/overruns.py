@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_gib
 from vgpu_kubectl.model.cluster import Gpu, GpuHolder
 from vgpu_kubectl.model.devices.room import room_of
@@ -16,7 +17,7 @@ def overrun_notes(gpus: Iterable[Gpu], namespace: str) -> list[str]:
     overruns.sort(key=lambda pair: pair[1].memory_excess_bytes, reverse=True)
     lines = [_line(gpu, holder, namespace) for gpu, holder in overruns[:_MAX_LISTED]]
     more = f"{len(overruns) - _MAX_LISTED} more shares exceed their limit. " if len(overruns) > _MAX_LISTED else ""
-    return [*lines, f"  {more}Other pods there can run out of GPU memory: docs/operate/overruns.md"] if lines else []
+    return [*lines, markup(t"  {more}Other pods there can run out of GPU memory: docs/operate/overruns.md")] if lines else []
 
 
 def outside_notes(gpus: Iterable[Gpu]) -> list[str]:

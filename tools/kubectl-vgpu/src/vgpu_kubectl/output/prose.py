@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from rich.segment import Segment, Segments
 from rich.text import Text
 
+from vgpu_kubectl.markup import Command, capitalize, join, markup
 from vgpu_kubectl.model.messages.explanation import Because, Clause, Explanation, It, Part, Quote, Step
 from vgpu_kubectl.output.commands import add_flags, with_flags
 
@@ -18,16 +19,16 @@ _OPEN_END = re.compile(r"(?:[.:?]|docs/\S+|://\S+)$")
 
 def as_text(part: Part, flags: Sequence[str] = ()) -> str:
     """Returns the form of `-o json`: semicolons separate the clauses, and commands are in backticks."""
-    return "; ".join(_clause_text(clause, flags) for clause in Explanation(part).clauses)
+    return join("; ", (_clause_text(clause, flags) for clause in Explanation(part).clauses))
 
 
 def lay_out(part: Part, flags: Sequence[str] = (), *, subject: str = "") -> list[str | Text]:
     """Returns the lines for a terminal. All but the first are indented. `subject` names the pod of a leading `It`."""
     lead, *clauses = Explanation(part).clauses
     if subject and isinstance(lead, It):
-        lead = f"{subject} {lead.predicate}"
+        lead = markup(t"{subject} {lead.predicate}")
     first, *others = (line for clause in (lead, *clauses) for line in _lines(clause, flags))
-    return [first, *(f"  {line}" if isinstance(line, str) else line for line in others)]
+    return [first, *(markup(t"  {line}") if isinstance(line, str) else line for line in others)]
 
 
 def command_line(command: str, flags: Sequence[str] = ()) -> Text:
@@ -48,11 +49,11 @@ def as_sentence(clause: str) -> str:
 def _clause_text(clause: Clause, flags: Sequence[str]) -> str:
     match clause:
         case Step(text, commands):
-            return f"{add_flags(text, flags)}: {' and '.join(f'`{with_flags(command, flags)}`' for command in commands)}"
+            return add_flags(text + ": " + join(" and ", map(Command, commands)), flags)
         case Because(text, justification):
-            return add_flags(f"{text}, because {justification}", flags)
+            return add_flags(markup(t"{text}, because {justification}"), flags)
         case Quote(text):
-            return add_flags(f"Kubernetes reports: {text}", flags)
+            return add_flags("Kubernetes reports: " + text, flags)
         case _:
             return add_flags(str(clause), flags)
 
@@ -61,11 +62,11 @@ def _lines(clause: Clause, flags: Sequence[str]) -> Iterator[str | Text]:
     if isinstance(clause, Quote):
         yield _clause_text(clause, flags)
     elif isinstance(clause, Step):
-        yield as_sentence(f"{add_flags(clause.text, flags)}:")
+        yield as_sentence(add_flags(clause.text, flags) + ":")
         yield from (command_line(command, flags) for command in clause.commands)
     else:
         yield as_sentence(_clause_text(clause, flags))
 
 
 def _capitalized(clause: str) -> str:
-    return clause[0].upper() + clause[1:] if _ORDINARY_WORD.match(clause) else clause
+    return capitalize(clause) if _ORDINARY_WORD.match(clause) else clause

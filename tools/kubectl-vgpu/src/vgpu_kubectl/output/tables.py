@@ -9,6 +9,7 @@ from rich.segment import Segment
 from rich.style import Style
 from rich.table import Column, Table
 
+from vgpu_kubectl.markup import join
 from vgpu_kubectl.model.amounts import UNKNOWN, format_gib, format_gib_figure, format_percent, format_quantity, format_replicas
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT, DevicePluginNode, Gpu, GpuHolder
 from vgpu_kubectl.model.devices.room import is_memory_oversubscribed
@@ -72,7 +73,7 @@ def legend(gpus: Iterable[Gpu], symbols: str = LEGEND) -> str:
     shown = list(gpus)
     has_unavailable = any(_unavailable(gpu for gpu in shown if gpu.is_mig or not gpu.has_room))
     bars = f"{symbols}  {_UNAVAILABLE} unallocated but unavailable" if has_unavailable else symbols
-    return "\n".join([bars, *_footnotes(shown)])
+    return join("\n", [bars, *_footnotes(shown)])
 
 
 def dynamic_mig_tables(gpus: Iterable[Gpu]) -> list[Table]:
@@ -160,7 +161,7 @@ def holder_table(gpus: Sequence[Gpu], namespace: str) -> Table:
             gpu.node, str(gpu.number), _abbreviate(holder.names), *memory, *_compute_cells(gpu, holder), _claim_of(holder)
         )
     loans = [borrowing.LEGEND] if any(borrowing.is_borrowing(holder) for _, holder in rows) else []
-    table.caption = "\n".join([*_footnotes(gpu for gpu, _ in rows), *loans])
+    table.caption = join("\n", [*_footnotes(gpu for gpu, _ in rows), *loans])
     return table
 
 

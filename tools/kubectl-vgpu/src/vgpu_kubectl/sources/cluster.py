@@ -23,6 +23,7 @@ from vgpu_kubectl.advice.budgets import (
 from vgpu_kubectl.advice.waiting import count_waiting
 from vgpu_kubectl.explain.scheduled.memory.overrun_events import OverrunHistory, summarize
 from vgpu_kubectl.installation import removed_plugins
+from vgpu_kubectl.markup import Command, markup
 from vgpu_kubectl.model.cluster import Cluster, build_cluster
 from vgpu_kubectl.model.devices.taint_rules import with_taint_rules
 from vgpu_kubectl.model.documents import PluginDevices, nodes_in, read_plugin_devices, slices_in
@@ -110,7 +111,7 @@ class ApiSource:
         pods, workload = list_workload_pods(self._api, kind, name), f"{kind.lower()}/{name}"
         if not pods:
             command = shlex.join(["kubectl", "vgpu", "why", workload, "-n", self._api.namespace])
-            raise NotFound(f"{workload} has no pods; see `{command}`")
+            raise NotFound(markup(t"{workload} has no pods; see {Command(command)}"))
         chosen = max(pods, key=_usage_rank)
         description = self._describe_pod(chosen)
         others = [pod["metadata"]["name"] for pod in pods if pod is not chosen]
@@ -153,7 +154,7 @@ class ApiSource:
             if target := target_of_claim(claim):
                 yield f"It is a companion pod: its claim {claim['metadata']['name']} extends {target}."
             elif is_hotplug_claim(claim):
-                yield f"Its claim {claim['metadata']['name']} allows `kubectl vgpu attach`."
+                yield markup(t"Its claim {claim['metadata']['name']} allows `kubectl vgpu attach`.")
         if "resourceclaims" in self._api.hidden:
             yield "You lack permission to list resourceclaims, so extensions may be missing."
 

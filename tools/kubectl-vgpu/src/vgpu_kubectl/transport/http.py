@@ -13,6 +13,7 @@ from typing import Protocol
 from vgpu_kube.documents import Document
 from vgpu_kube.http.retry_after import MAX_RETRIES, TOO_MANY_REQUESTS, plan_retry_s
 from vgpu_kube.http.server_clock import ServerClock
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.transport.errors import ApiFailed, Expired, Forbidden, GatewayTimeout, NotFound, TimedOut, Unreachable
 from vgpu_kubectl.transport.pages import Page
 from vgpu_kubectl.transport.text import parse_object
@@ -22,7 +23,7 @@ _PATCH_HEADERS = _HEADERS | {"Content-Type": "application/merge-patch+json"}
 _UNAUTHORIZED = 401
 _GO_TIMEOUT = re.compile(r"timeout|deadline exceeded", re.IGNORECASE)
 _TIMED_OUT = "the request to the API server timed out"
-_ADVICE = "check your network and `kubectl cluster-info`"
+_ADVICE = markup("check your network and `kubectl cluster-info`")
 
 
 class Route(Protocol):
@@ -130,7 +131,7 @@ class HttpClient:
             page = Page(body, response.headers["Content-Encoding"] == "gzip", most_bytes)
             return response.status, response.headers["Retry-After"], page
         except TimeoutError as exc:
-            raise TimedOut(f"{_TIMED_OUT} after {timeout_s:g} s; {_ADVICE}") from exc
+            raise TimedOut(markup(t"{_TIMED_OUT} after {timeout_s:g} s; {_ADVICE}")) from exc
         except (BrokenPipeError, ConnectionResetError, HTTPException) as exc:
             raise Unreachable("the connection to the API server was closed; try again") from exc
         except OSError as exc:
@@ -170,9 +171,9 @@ def _proxy_message(status: int, text: str) -> str:
     if status == TOO_MANY_REQUESTS:
         return reason
     if _is_timeout(status, text):
-        return f"{_TIMED_OUT} ({reason}); {_ADVICE}"
+        return markup(t"{_TIMED_OUT} ({reason}); {_ADVICE}")
     if _may_be_timeout(status, text):
-        return f"{_TIMED_OUT} or could not connect; {_ADVICE}"
+        return markup(t"{_TIMED_OUT} or could not connect; {_ADVICE}")
     return f"cannot reach the API server: {reason}"
 
 

@@ -13,6 +13,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from threading import Event, Thread
 
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.transport.errors import ApiFailed
 from vgpu_kubectl.transport.in_cluster import SERVICE_ACCOUNT
 from vgpu_kubectl.transport.prompts import LoginState, Terminal, kill_descendants
@@ -55,7 +56,7 @@ def run_proxy(flags: Sequence[str], *, program: str, login: LoginState) -> Itera
     try:
         relay.has_settled.wait()
         if not relay.is_serving:
-            raise ApiFailed(relay.error or f"`{program} proxy` failed to start")
+            raise ApiFailed(relay.error or markup(t"`{program} proxy` failed to start"))
         yield socket
     finally:
         if login.is_pending:  # The plugin also ignores Ctrl-C, and would read the next line that the user types.

@@ -5,12 +5,13 @@ import re
 from collections.abc import Iterator
 
 from vgpu_kube.documents import MutableDocument
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.transport.errors import ApiFailed
 
 _BEFORE_ITEMS = re.compile(r'\{[^\[]*"items":(?=\[\{)')
 _BEFORE_ITEM = re.compile(r"\s*[\[,]\s*(?=\{)")
 _UNREAD = (("metadata", "managedFields"), ("metadata", "ownerReferences"), ("spec", "sharedCounters"), ("status", "images"))
-_NOT_KUBERNETES = "the response is not from a Kubernetes API server; does `kubectl get nodes` work?"
+_NOT_KUBERNETES = markup("the response is not from a Kubernetes API server; does `kubectl get nodes` work?")
 _DECODER = json.JSONDecoder()
 
 

@@ -6,6 +6,7 @@ from vgpu_kubectl.commands.doctor.finding import Finding
 from vgpu_kubectl.commands.doctor.policy.enforcement_checks import NodeReport, parse_report, unchecked
 from vgpu_kubectl.installation.foreign_pods import read_pod_names
 from vgpu_kubectl.installation.metrics import metrics_paths, read_metrics
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.installed.workloads import OPEN_PORTS, Installation
 from vgpu_kubectl.transport.api import Api
 
@@ -24,9 +25,9 @@ def read_reports(api: Api, installation: Installation) -> tuple[dict[str, NodeRe
     if not unread:
         return reports, []
     if is_forbidden:
-        advice = f"ask an administrator for `get` on pods/proxy in the namespace {installation.namespace}"
+        advice = markup(t"ask an administrator for `get` on pods/proxy in the namespace {installation.namespace}")
         return reports, [unchecked(unread, f"you lack permission to read dra-plugin's metrics; {_UNKNOWN}", advice)]
-    advice = f"retry with `kubectl vgpu doctor NODE`; if that fails too, {OPEN_PORTS}"
+    advice = markup(t"retry with `kubectl vgpu doctor NODE`; if that fails too, {OPEN_PORTS}")
     return reports, [unchecked(unread, f"dra-plugin's metrics could not be read in time; {_UNKNOWN}", advice)]
 
 

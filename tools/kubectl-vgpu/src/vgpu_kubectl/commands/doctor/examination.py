@@ -32,6 +32,7 @@ from vgpu_kubectl.commands.doctor.webhook import examine_webhook
 from vgpu_kubectl.explain.unscheduled.unknowns import scheduler_of
 from vgpu_kubectl.installation.reading import ADMISSION, RBAC, find, items, list_pods
 from vgpu_kubectl.installation.unconverted import WITHOUT_SHARE
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.cluster import read_cluster
 from vgpu_kubectl.model.finished_pods import FinishedPods
 from vgpu_kubectl.model.installed.location import VARIABLE
@@ -45,7 +46,7 @@ from vgpu_state import driver
 
 _NOT_INSTALLED = wrong(
     "neither dra-plugin nor device-plugin is installed, so this driver serves no GPU",
-    f"see docs/operate/setup.md; {WITHOUT_SHARE}",
+    markup(t"see docs/operate/setup.md; {WITHOUT_SHARE}"),
 )
 _MAX_PODS = 5000  # in some clusters, a second scheduler has all pods
 
@@ -258,7 +259,7 @@ def _examine_dependencies(api: Api, installation: Installation) -> Iterator[Find
     ]
     for name in sorted({spec["runtimeClassName"] for spec in specs if spec.get("runtimeClassName")}):
         if not find(api, f"/apis/node.k8s.io/v1/runtimeclasses/{name}"):
-            advice = (
+            advice = markup(
                 "on EKS, AKS or GKE, install overlays/standard-eks, standard-aks or standard-gke (with Helm, set `platform`); "
                 "otherwise create it, or set runtimeClassName: docs/operate/setup.md"
             )

@@ -13,6 +13,7 @@ from vgpu_kubectl.commands.doctor.policy import request_checks
 from vgpu_kubectl.explain.reading import find_unconverted_cause
 from vgpu_kubectl.installation import unconverted
 from vgpu_kubectl.installation.reading import find
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.installed import converters
 from vgpu_kubectl.model.messages.explanation import Explanation
 from vgpu_kubectl.output.lists import MAX_LISTED, listed
@@ -48,7 +49,7 @@ def examine_queueing_tools(api: Api) -> Iterator[Finding]:
             if is_served(api, root):
                 yield from examine(api)
         except ApiFailed as failure:  # also while the tool's conversion webhook is unavailable
-            yield note(f"the jobs of {tool} were not checked: {failure}")
+            yield note(markup(t"the jobs of {tool} were not checked: {failure}"))
 
 
 def is_served(api: Api, root: str) -> bool:

@@ -25,6 +25,7 @@ from vgpu_kubectl.installation import removed_plugins
 from vgpu_kubectl.installation.readiness import read_pod_faults, read_start_failures
 from vgpu_kubectl.installation.reading import on_node, read_installation
 from vgpu_kubectl.installation.samples import parse_samples
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.cluster import DevicePluginNode, Gpu, read_cluster
 from vgpu_kubectl.model.devices.taint_rules import with_taint_rules
 from vgpu_kubectl.model.dra_objects import find_taint_rules
@@ -79,8 +80,8 @@ def examine_pods(api: Api, installation: Installation) -> Iterator[Finding]:
     rolling = [name for name, pod in unready.items() if workload_checks.is_in_rollout(pod, ready, now=api.now())]
     if rolling:
         failures = read_start_failures(api, (unready[name] for name in rolling))
-        names = [f"{name} ({as_text(failures[name].explanation)})" if name in failures else name for name in rolling]
-        yield note(f"these pods are starting or terminating beside a ready one: {join_names(names)}")
+        names = [markup(t"{name} ({as_text(failures[name].explanation)})") if name in failures else name for name in rolling]
+        yield note(markup(t"these pods are starting or terminating beside a ready one: {join_names(names)}"))
     if installation.pods:
         faults = read_pod_faults(api, {name: pod for name, pod in unready.items() if name not in rolling})
         yield from node_checks.check_readiness({place: as_text(fault.explanation) for place, fault in faults.items()})

@@ -9,7 +9,9 @@ from rich.segment import Segment
 from rich.style import Style
 
 from vgpu_kubectl.commands.doctor.finding import Finding
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.output.commands import wrap
+from vgpu_kubectl.output.links import with_urls
 
 _INDENT = len("wrong  ")
 
@@ -24,6 +26,6 @@ class FindingList:
         width = options.max_width - _INDENT if console.is_terminal else sys.maxsize
         yield Segment(f"{'':{_INDENT}}FINDING\n", Style(bold=True))
         for finding in self.findings:
-            text = f"{finding.said}\n→ {finding.advice}" if finding.advice else finding.said
-            for number, line in enumerate(wrap(text, width)):
+            text = markup(t"{finding.said}\n→ {finding.advice}") if finding.advice else finding.said
+            for number, line in enumerate(wrap(with_urls(text), width)):
                 yield Segment(f"{'' if number else finding.verdict:{_INDENT}}{line}\n")

@@ -8,6 +8,7 @@ from vgpu_kube.documents import Document
 from vgpu_kube.scheduling import holds
 from vgpu_kube.scheduling.nodes import untolerated
 from vgpu_kubectl.commands.doctor.finding import Finding, join_names, note, wrong
+from vgpu_kubectl.markup import Link, markup
 from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.installed.workloads import option_of
 
@@ -23,8 +24,10 @@ def check_holds(nodes: Iterable[Document], *, now: datetime, is_installed: bool)
     if stale:
         yield wrong(
             f"a preemption has left its taint on these nodes, which keeps new pods off them: {join_names(stale)}",
-            f"check that the Deployment vgpu-controller runs; if you removed it, run `kubectl taint nodes {' '.join(stale)} "
-            f"{holds.KEY}-`",
+            markup(
+                t"check that the Deployment vgpu-controller runs; if you removed it, run `kubectl taint nodes {' '.join(stale)} "
+                t"{holds.KEY}-`"
+            ),
         )
     if current := [name for name in ages_s if name not in stale]:
         yield note(f"these nodes accept no other new pod until a preemption is complete: {join_names(current)}")
@@ -53,8 +56,10 @@ def check_rules(
         cause = "whose pod no longer waits" if has_controller else "that no controller completes"
         yield wrong(
             f"these GPUs get no new pods, because they are held for a preemption {cause}: {_gpus(stale)}",
-            "check that the Deployment vgpu-controller runs, and read its log; or release them with "
-            f"`kubectl delete devicetaintrules {' '.join(sorted(rule.name for rule in stale))}`",
+            markup(
+                t"check that the Deployment vgpu-controller runs, and read its log; or release them with "
+                t"`kubectl delete devicetaintrules {' '.join(sorted(rule.name for rule in stale))}`"
+            ),
         )
     if current := [rule for rule in rules if has_controller and not is_stale(rule)]:
         unknown = "whether their pods still wait was not checked, because you lack permission to list all pods"
@@ -76,8 +81,10 @@ def check_tolerations(workloads: Iterable[Document]) -> Iterator[Finding]:
         yield wrong(
             "these workloads do not tolerate the taint of a preemption, so an update during one leaves its node without their "
             f"pods: {join_names(names)}",
-            f"add {{key: {holds.KEY}, operator: Exists}} to the patch that replaces their tolerations: "
-            f"{holds.PAGE}#other-daemonsets",
+            markup(
+                t"add {{key: {holds.KEY}, operator: Exists}} to the patch that replaces their tolerations: "
+                t"{Link(holds.PAGE)}#other-daemonsets"
+            ),
         )
 
 

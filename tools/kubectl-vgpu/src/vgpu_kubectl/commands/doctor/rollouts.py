@@ -14,6 +14,7 @@ from vgpu_kubectl.commands.doctor.policy.neighbors.headroom import (
 )
 from vgpu_kubectl.installation.readiness import read_start_failures
 from vgpu_kubectl.installation.reading import on_node, read_controllers
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.installed.workloads import Installation
 from vgpu_kubectl.output.prose import as_text
 from vgpu_kubectl.transport.api import Api
@@ -69,6 +70,8 @@ def examine_hooks(api: Api, installation: Installation) -> Iterator[Finding]:
     for hook in (pod for pod in pods if fields.labels(pod).get(_NAME) in _HOOKS):
         for name, failure in read_start_failures(api, [hook]).items():
             yield wrong(
-                f"the pod {hook['metadata']['namespace']}/{name} of a Helm hook cannot start: {as_text(failure.explanation)}",
-                "follow the message, or look it up in docs/operate/troubleshooting.md; then repeat the Helm command",
+                markup(
+                    t"the pod {hook['metadata']['namespace']}/{name} of a Helm hook cannot start: {as_text(failure.explanation)}"
+                ),
+                markup("follow the message, or look it up in docs/operate/troubleshooting.md; then repeat the Helm command"),
             )

@@ -17,6 +17,7 @@ from vgpu_kubectl.advice.suggestion import resize_command, workload_command
 from vgpu_kubectl.commands.recommend.allocations import ObservedAllocation
 from vgpu_kubectl.commands.recommend.plan import Action, Effect, Suggestion, Workload, as_action
 from vgpu_kubectl.commands.recommend.rollouts import plan_rollout
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.objects import plugin_resources
 from vgpu_kubectl.model.sizes import ZERO, Size, changed_totals
 
@@ -25,7 +26,7 @@ Sized = tuple[ObservedAllocation, Size, Sequence[Action]]
 _GROW_FIRST = "new pods lack what a resize adds to another container, so grow that one first"
 _UNREAD = "a pod whose log was not read may need more than its peak"
 _MOVES = "all replicas move to the nodes of the pool, and need room there"
-_STARTS_LIMIT = "`cores` starts a compute limit, also on an idle GPU"
+_STARTS_LIMIT = markup("`cores` starts a compute limit, also on an idle GPU")
 
 
 def plan_actions(workload: Workload, facts: Facts) -> Iterator[Sized]:

@@ -7,6 +7,7 @@ from vgpu_kube import fields
 from vgpu_kubectl.commands.recommend.allocations import Kind, ObservedAllocation
 from vgpu_kubectl.commands.recommend.findings import SizeIssue, has_borrowed
 from vgpu_kubectl.commands.recommend.plan import Recommendation
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_duration
 from vgpu_kubectl.model.sizes import UNUSED_S
 from vgpu_kubectl.output.lists import listed
@@ -49,7 +50,7 @@ def explain_unchanged(found: Sequence[Recommendation], held: Sequence[ObservedAl
         yield f"Out of memory, but not for lack of a larger share: {listed(pods)}: {setting}."
     borrowers = [observed for observed in held if has_borrowed(observed.share, observed.last_use)]
     if failed := [observed.target.name for observed in borrowers if observed.has_run_out]:
-        yield f"Out of memory while borrowing: {listed(failed)}. `kubectl vgpu why POD` names the cause."
+        yield markup(t"Out of memory while borrowing: {listed(failed)}. `kubectl vgpu why POD` names the cause.")
     if borrowers:
         yield f"A borrowed peak is no reason for a larger share: {shown_count(borrowers)}."
     idle = [advice for advice in found if SizeIssue.IDLE in advice.findings and not advice.actions]
@@ -63,18 +64,22 @@ def caveats(found: Sequence[Recommendation], held: Sequence[ObservedAllocation])
     shrinking = [advice for advice in found if SizeIssue.MEMORY_TOO_LARGE in advice.findings]
     if unread := [advice.pod for advice in shrinking if advice.is_out_of_memory is None]:
         yield (
-            f"Peaks exclude denied allocations, and at most {MAX_LOGS} logs are read. Run `kubectl vgpu why POD` before you "
-            f"shrink one whose log was not: {listed(unread)}."
+            markup(
+                t"Peaks exclude denied allocations, and at most {MAX_LOGS} logs are read. Run `kubectl vgpu why POD` before you "
+                t"shrink one whose log was not: {listed(unread)}."
+            )
         )
     tight = {(advice.namespace, advice.pod, advice.container) for advice in found if _is_only_tight(advice)}
     if any(observed.container_key in tight and _filling_framework(observed) == "TensorFlow" for observed in held):
-        yield "TensorFlow fills any share by default, so it always looks tight: docs/use/right-size.md."
+        yield markup("TensorFlow fills any share by default, so it always looks tight: docs/use/right-size.md.")
     if any(advice.kind is Kind.GPU for advice in shrinking):
-        yield "Unlike a whole GPU, a share has approximate compute limits and weaker isolation: docs/use/limits.md."
+        yield markup("Unlike a whole GPU, a share has approximate compute limits and weaker isolation: docs/use/limits.md.")
     if any(map(_may_be_missed, found)):
-        yield "Beside a busy neighbor, rare and short requests can look idle. Check before you stop: docs/use/right-size.md."
+        yield markup(
+            "Beside a busy neighbor, rare and short requests can look idle. Check before you stop: docs/use/right-size.md."
+        )
     for framework in sorted(set(map(_filling_framework, filter(_is_full_gpu, held))) - {""}):
-        yield f"{framework} fills a whole GPU at startup, so it never looks too large: docs/use/right-size.md."
+        yield markup(t"{framework} fills a whole GPU at startup, so it never looks too large: docs/use/right-size.md.")
 
 
 def shown_count(held: Sequence[ObservedAllocation]) -> str:

@@ -12,6 +12,7 @@ from vgpu_kubectl.advice.replicas import TemplateKey, template_of
 from vgpu_kubectl.commands.recommend.allocations import Kind, ObservedAllocation, PodAllocations, find_pod_allocations, observe
 from vgpu_kubectl.commands.recommend.plan import Workload
 from vgpu_kubectl.explain.reading import converts_short_form
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.documents import PublishedGpu, slices_in
 from vgpu_kubectl.model.services import OUTSIDE, WITHOUT_CLAIM, note_gaps, read_reports
@@ -22,7 +23,7 @@ _NO_SHARES = "Whole GPUs get no size where no node publishes a share that is lar
 _NO_SHORT_FORM = (
     "Whole GPUs get no size, because the short form needs the webhook; add components/webhook (Helm: components.webhook=true)."
 )
-_HOW_TO_MEASURE = "To size the pods outside the pool, see docs/use/right-size.md#pods-outside-the-pool."
+_HOW_TO_MEASURE = markup("To size the pods outside the pool, see docs/use/right-size.md#pods-outside-the-pool.")
 _UNCHECKED = "You lack permission to check that this cluster serves the short form. Try it with one pod first."
 
 
@@ -72,8 +73,8 @@ def _explain_full_share(api: Api, observed: Iterable[ObservedAllocation]) -> Ite
     gpus = list(_read_with_shares(api))
     if largest := max((gpu.memory_bytes for gpu in gpus if not gpu.whole_bytes), default=0):
         has_one_size = len({gpu.memory_bytes + gpu.held_back_bytes for gpu in gpus}) == 1  # a percentage takes any size
-        share = f"`{PERCENT}: 100`" if has_one_size else f"`{MEMORY}: {format_quantity(largest)}`"
-        yield f"A pod that needs a whole GPU can use the pool with a full share, {share}: docs/use/claims.md#full-share."
+        share = markup(t"`{PERCENT}: 100`") if has_one_size else markup(t"`{MEMORY}: {format_quantity(largest)}`")
+        yield markup(t"A pod that needs a whole GPU can use the pool with a full share, {share}: docs/use/claims.md#full-share.")
 
 
 def _within_published_shares(

@@ -9,6 +9,7 @@ from vgpu_kubectl.advice.peaks import Peak, measured_peak
 from vgpu_kubectl.commands.recommend.plan import Action, Effect, Workload
 from vgpu_kubectl.explain.unscheduled.limits import view_of
 from vgpu_kubectl.explain.unscheduled.tenant import rollouts, scheduler_message
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import Explanation
 
 
@@ -17,7 +18,7 @@ def plan_rollout(workload: Workload, pod: Document, facts: Facts) -> Action:
     controller, namespace = workload.controller, workload.namespace
     change = f"{controller} is edited already, but old pods still run"
     if waiting := facts.waiting_replicas(pod):
-        why = f"see `kubectl vgpu why {waiting[0]['metadata']['name']} -n {namespace}`"
+        why = markup(t"see `kubectl vgpu why {waiting[0]['metadata']['name']} -n {namespace}`")
         steps = Explanation(_explain_stall(workload, waiting[0], facts), why)
     elif controller and controller.kind == "CronJob":
         steps = Explanation("its next Job gets the edit")
@@ -26,7 +27,7 @@ def plan_rollout(workload: Workload, pod: Document, facts: Facts) -> Action:
         change += f", so delete pod {pod['metadata']['name']}, which is not replaced otherwise"
         return Action(effect=Effect.ROLLOUT, change=change, command="", risks=facts.complete(pod, deletion).risks)
     else:
-        steps = Explanation(f"if that lasts, see `kubectl vgpu why {controller} -n {namespace}`")
+        steps = Explanation(markup(t"if that lasts, see `kubectl vgpu why {controller} -n {namespace}`"))
     return Action(effect=Effect.ROLLOUT, change=change, command="", details=steps.clauses)
 
 

@@ -17,6 +17,7 @@ from vgpu_kubectl.advice.risks import DELETION
 from vgpu_kubectl.commands.recommend.allocations import Kind, ObservedAllocation
 from vgpu_kubectl.commands.recommend.plan import Action, Effect, Workload, as_action
 from vgpu_kubectl.commands.recommend.rollouts import plan_rollout
+from vgpu_kubectl.markup import join, markup
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.model.sizes import UNCHANGED
 from vgpu_state.usage import PhysicalGpuUsage
@@ -26,8 +27,8 @@ NEEDS_WEBHOOK = "Spreading needs the webhook; add components/webhook (Helm: comp
 _SATURATED_PERCENT = 90
 _IDLE_PERCENT = 5  # of a GPU or a share
 _TREND_MINUTES = 60
-_PAGE = "docs/operate/placement.md#spread-shares-over-gpus"
-_ANNOTATION = f"`{spreading.GPU_POLICY}: spread`"
+_PAGE = markup("docs/operate/placement.md#spread-shares-over-gpus")
+_ANNOTATION = markup(t"`{spreading.GPU_POLICY}: spread`")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -139,18 +140,18 @@ def _plan_actions(shares: Sequence[_BusyShare], facts: Facts) -> Iterator[Action
     if not plain:
         last = max((share.held for share in shares), key=lambda held: spreading.level_of(held.share.request) or 0)
         edit = f"these pods are set to spread already, so recreate pod {last.target.name}"
-        change = LastingChange(controller="", edit=edit, notes=(f"if it stays, see {_PAGE}",), risks=(DELETION,))
+        change = LastingChange(controller="", edit=edit, notes=(markup(t"if it stays, see {_PAGE}"),), risks=(DELETION,))
         yield as_action(Effect.RESTART, facts.complete(last.target.pod, change))
 
 
 def _plan_spreading(pod: Document, controller: Controller | None) -> LastingChange:
     entries, name = pod["spec"]["resourceClaims"], pod["metadata"]["name"]
     if claims := [entry["resourceClaimName"] for entry in entries if entry.get("resourceClaimName")]:
-        edit = f"for pod {name}, use a copy of ResourceClaim {' or '.join(claims)} with the annotation {_ANNOTATION}"
+        edit = markup(t"for pod {name}, use a copy of ResourceClaim {join(' or ', claims)} with the annotation {_ANNOTATION}")
         return plan_edit(pod, controller, edit)
     if controller is None:
-        return plan_edit(pod, None, f"add the annotation {_ANNOTATION} to pod {name}, and recreate it")
-    edit = f"in {controller}, add the annotation {_ANNOTATION} to the pod template"
+        return plan_edit(pod, None, markup(t"add the annotation {_ANNOTATION} to pod {name}, and recreate it"))
+    edit = markup(t"in {controller}, add the annotation {_ANNOTATION} to the pod template")
     edit += ", and recreate the Job" if controller.kind == "Job" else ""
     return plan_edit(pod, controller, edit, _patch_command(controller, pod["metadata"]["namespace"]))
 

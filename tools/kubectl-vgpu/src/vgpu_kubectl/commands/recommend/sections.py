@@ -7,6 +7,7 @@ from rich.console import RenderableType
 
 from vgpu_kube.documents import Document
 from vgpu_kubectl.commands.recommend.plan import Action, Effect
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import Because, Explanation, Part
 from vgpu_kubectl.output.commands import with_flags
 from vgpu_kubectl.output.lists import listed
@@ -56,7 +57,7 @@ def format_actions(named: Iterable[tuple[str, Action]], flags: Sequence[str]) ->
     for key, by_risk in sections.items():
         yield from ("", _HEADINGS[key]) if by_risk else ()
         for risk, entries in sorted(by_risk.items()):
-            yield from [f"  Risk: {risk}."] if risk else ()
+            yield from [markup(t"  Risk: {risk}.")] if risk else ()
             yield from _format_entries(entries, flags)
 
 
@@ -79,10 +80,10 @@ def _format_entries(entries: _Entries, flags: Sequence[str]) -> Iterator[Rendera
     for (clauses, command), names in entries.items():
         if not clauses:
             continue
-        yield f"  {listed(list(dict.fromkeys(names)))}: {as_text(clauses[0], flags)}."
+        yield markup(t"  {listed(list(dict.fromkeys(names)))}: {as_text(clauses[0], flags)}.")
         for clause in clauses[1:]:
             shown = clause.text if isinstance(clause, Because) and clause.justification in given else clause
-            yield f"    {as_sentence(as_text(shown, flags))}"
+            yield "    " + as_sentence(as_text(shown, flags))
             if isinstance(clause, Because):
                 given.add(clause.justification)
         yield from [command_line(command, flags)] if command else ()

@@ -15,13 +15,14 @@ from vgpu_kubectl.commands.report.policy.document import Report, ReportedGap
 from vgpu_kubectl.commands.report.policy.spans import HOUR_S, Span, encode_time, format_time, union
 from vgpu_kubectl.commands.report.prometheus import Prometheus
 from vgpu_kubectl.commands.report.reading import SpanData, read_pieces
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.output.arguments.flags import kubectl_flags
 from vgpu_kubectl.output.arguments.selection import namespace_filter
 from vgpu_kubectl.output.terminal.answer import CommandResult
 from vgpu_kubectl.output.terminal.printing import print_stderr
 from vgpu_kubectl.transport.errors import ApiFailed
 
-_LABELS_PAGE = "docs/operate/monitoring.md#by-pod-label"
+_LABELS_PAGE = markup("docs/operate/monitoring.md#by-pod-label")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,11 +73,11 @@ def _check_metrics(server: Prometheus, period: Span, pieces: Sequence[SpanData],
             f"add components/prometheus (Helm: components.prometheus=true){warned}"
         )
     if label and {name for piece in pieces for _, name in piece.groups} == {UNLISTED}:
-        raise ApiFailed(f"Prometheus has no kube_pod_labels for the GPU pods; {_label_remedy(label)}{warned}")
+        raise ApiFailed(markup(t"Prometheus has no kube_pod_labels for the GPU pods; {_label_remedy(label)}{warned}"))
 
 
 def _label_remedy(label: str) -> str:
-    return f"scrape kube-state-metrics, and add pods=[{label}] to its metric-labels-allowlist; see {_LABELS_PAGE}"
+    return markup(t"scrape kube-state-metrics, and add pods=[{label}] to its metric-labels-allowlist; see {_LABELS_PAGE}")
 
 
 def _notes(server: Prometheus, pieces: Sequence[SpanData], label: str, namespace: str) -> Iterator[str]:
@@ -88,7 +89,7 @@ def _notes(server: Prometheus, pieces: Sequence[SpanData], label: str, namespace
     yield from (f"The data may be partial. Prometheus warned: {warning}" for warning in sorted(server.warnings))
     names = {name for piece in pieces for within, name in piece.groups if namespace in ("", within)}
     if label and names and names <= {UNLABELED, UNLISTED}:
-        yield f"No GPU pod has the label {label} in kube_pod_labels. If some should, {_label_remedy(label)}."
+        yield markup(t"No GPU pod has the label {label} in kube_pod_labels. If some should, {_label_remedy(label)}.")
     if label and UNLISTED in names:
         yield f"The row {UNLISTED} has the pods that are missing from kube_pod_labels."
     if any(piece.heartbeat not in ("", queries.HEARTBEATS[0]) for piece in pieces):

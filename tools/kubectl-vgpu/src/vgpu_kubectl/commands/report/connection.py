@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from urllib.parse import quote, unquote, urlsplit
 
 from vgpu_kubectl.commands.report.prometheus import TIMEOUT_S, Prometheus, QueryTooLarge
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.transport import direct
 from vgpu_kubectl.transport.api import Api, open_api
 from vgpu_kubectl.transport.errors import ApiFailed, Forbidden
@@ -128,8 +129,8 @@ def _at_service(api: Api, address: str) -> Prometheus:
         failure = response_error(status, body)
         if status == 504:
             raise QueryTooLarge(str(failure))
-        advice = "ask for `get` on services/proxy there, or pass --prometheus with a URL" if status == 403 else _FORMS
-        raise ApiFailed(f"cannot reach Prometheus at {address}: {failure}; {advice}")
+        advice = markup("ask for `get` on services/proxy there, or pass --prometheus with a URL") if status == 403 else _FORMS
+        raise ApiFailed(markup(t"cannot reach Prometheus at {address}: {failure}; {advice}"))
 
     advice = (
         f"the API server forwards no credentials, so pass --prometheus with a URL, and set {TOKEN_VARIABLE}; {_TENANT_ADVICE}"

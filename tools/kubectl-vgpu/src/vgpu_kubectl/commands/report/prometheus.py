@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import urlencode
 
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.transport.errors import ApiFailed
 
 TIMEOUT_S = 120
@@ -71,7 +72,7 @@ class Prometheus:
 
     def _failure(self, status: int) -> ApiFailed:
         if status in (401, 403):
-            return ApiFailed(f"Prometheus at {self.name} denied access (HTTP {status}); {self._login_advice}")
+            return ApiFailed(markup(t"Prometheus at {self.name} denied access (HTTP {status}); {self._login_advice}"))
         if 300 <= status < 400:
             return ApiFailed(
                 f"{self.name} redirects (HTTP {status}), perhaps to a login page, and redirects are not followed; "

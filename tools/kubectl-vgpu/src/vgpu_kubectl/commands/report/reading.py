@@ -9,6 +9,7 @@ from vgpu_kubectl.commands.report.policy import charges, gaps, queries
 from vgpu_kubectl.commands.report.policy.queries import Windows
 from vgpu_kubectl.commands.report.policy.spans import DAY_S, HOUR_S, Grid, Span, first_piece, plan_grids, without
 from vgpu_kubectl.commands.report.prometheus import Labels, Prometheus, QueryTooLarge
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.transport.errors import ApiFailed
 
 _POINTS_PER_QUERY = 4_000_000  # a query holds several copies, and Prometheus allows 50 million by default
@@ -68,8 +69,10 @@ def _count_series(server: Prometheus, span: Span) -> int:
     counts = server.query(queries.series_count(span), span.end)
     if any(labels.get("exported_namespace") for labels, _ in counts):
         raise ApiFailed(
-            "Prometheus has replaced the namespace and pod of vGPU metrics with the monitor's own; set honor_labels: true in "
-            "the scrape job, and report on the time after that; see docs/operate/monitoring.md#prometheus"
+            markup(
+                "Prometheus has replaced the namespace and pod of vGPU metrics with the monitor's own; set honor_labels: true in "
+                "the scrape job, and report on the time after that; see docs/operate/monitoring.md#prometheus"
+            )
         )
     return int(sum(count for _, count in counts))
 

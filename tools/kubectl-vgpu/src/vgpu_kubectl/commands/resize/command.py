@@ -31,6 +31,7 @@ from vgpu_kubectl.extensions.plan import (
 )
 from vgpu_kubectl.extensions.target import Share, Target, read_extension
 from vgpu_kubectl.extensions.usage import UNKNOWN, Uses, explain_excess, shrink_warnings
+from vgpu_kubectl.markup import Command, markup
 from vgpu_kubectl.model.sizes import ZERO, RequestedTotals, Size
 from vgpu_kubectl.output.arguments.flags import kubectl_flags
 from vgpu_kubectl.output.arguments.references import workload_kind
@@ -81,7 +82,7 @@ def _resize_workload(options: argparse.Namespace, api: Api, kind: str, name: str
     if not options.dry_run:
         return result
     if failures and options.output:  # A list of manifests has no place for them.
-        _warn(f"pod/{pod} not resized: {reason}" for pod, reason in failures.items())
+        _warn(markup(t"pod/{pod} not resized: {reason}") for pod, reason in failures.items())
     items = [item for change in changes for item in change.result.document["items"]]
     return replace(result, document={"apiVersion": "v1", "kind": "List", "items": items})
 
@@ -199,7 +200,7 @@ def _changed_shares(target: Target, plan: Plan) -> list[tuple[Share, Size]]:
 
 def _warn(warnings: Iterator[str]) -> None:
     for warning in warnings:
-        print_stderr(f"warning: {warning}")
+        print_stderr(markup(t"warning: {warning}"))
 
 
 def _execute(options: argparse.Namespace, api: Api, target: Target, plan: Plan, execution: Execution) -> CommandResult:
@@ -229,7 +230,7 @@ def _dry_run(options: argparse.Namespace, api: Api, target: Target, plan: Plan) 
     if plan.remove:
         when = "once the new companion pod is running" if documents else "there is nothing to apply"
         command = with_flags(delete_command(api.namespace, plan.remove), api.kubectl_flags)
-        print_stderr(f"this change deletes extensions; {when}: run `{command}`")
+        print_stderr(markup(t"this change deletes extensions; {when}: run {Command(command)}"))
     shown = [f"{line} (dry run)" for line in _lines(target, plan.changes, plan)]
     return CommandResult(document={"apiVersion": "v1", "kind": "List", "items": documents}, shown=shown)
 

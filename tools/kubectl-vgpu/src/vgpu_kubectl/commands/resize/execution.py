@@ -17,6 +17,7 @@ from vgpu_kubectl.extensions.lookup import find
 from vgpu_kubectl.extensions.obstacles import ExtensionRejected
 from vgpu_kubectl.extensions.plan import Plan
 from vgpu_kubectl.extensions.target import Extension, Phase, Target, extension_claims, is_live
+from vgpu_kubectl.markup import Command, markup
 from vgpu_kubectl.output.commands import DELETE_TIMEOUT, add_flags
 from vgpu_kubectl.output.terminal.printing import print_stderr
 from vgpu_kubectl.transport.api import Api
@@ -123,7 +124,7 @@ class Execution:
                 warnings = list(self._events(name, "type=Warning"))
                 waiting = progress.describe_wait(companion, warnings, elapsed_s=elapsed_s, no_room=no_room)
                 self._report(waiting)
-        raise ApiFailed(f"timed out after {self._timeout_s} s {waiting}; run `kubectl vgpu doctor`, or raise --timeout")
+        raise ApiFailed(markup(t"timed out after {self._timeout_s} s {waiting}; run `kubectl vgpu doctor`, or raise --timeout"))
 
     def _check_still_applied(self) -> None:
         """Rejects the change if an eviction or another command has deleted a companion that the new size depends on."""
@@ -134,11 +135,14 @@ class Execution:
         document = find(self._api, resource, name)
         if document is None or not is_live(document):
             reason = fields.status(document or {}).get("message")
-            raise Rejected(f"{resource}/{name} was deleted or terminated during the change" + (f": {reason}" if reason else ""))
+            raise Rejected(
+                markup(t"{resource}/{name} was deleted or terminated during the change")
+                + (markup(t": {reason}") if reason else "")
+            )
         return document
 
     def _roll_back(self, added: Extension) -> None:
-        outcome = f"the rollback failed; run `{delete_command(self._api.namespace, [added])}`"
+        outcome = markup(t"the rollback failed; run {Command(delete_command(self._api.namespace, [added]))}")
         try:
             outcome = _undo(self._api, added)
         except ApiFailed:
@@ -155,7 +159,7 @@ class Execution:
             if added and isinstance(error, Forbidden) and self._are_intact(extensions):  # after a timeout it may yet happen
                 self._roll_back(added)
             else:
-                self._report(f"the change is incomplete; run `{delete_command(self._api.namespace, extensions)}`")
+                self._report(markup(t"the change is incomplete; run {Command(delete_command(self._api.namespace, extensions))}"))
             raise
         self._report(f"releasing {', '.join(extension.claim for extension in extensions)}")
         try:

@@ -17,6 +17,7 @@ from vgpu_kubectl.advice.peaks import floor_of, is_measured
 from vgpu_kubectl.extensions.obstacles import least
 from vgpu_kubectl.extensions.plan import Plan
 from vgpu_kubectl.extensions.target import Target
+from vgpu_kubectl.markup import join, markup
 from vgpu_kubectl.model.messages.explanation import Explanation
 from vgpu_kubectl.model.sizes import UNCHANGED, ZERO, RequestedTotals, Size, changed_totals
 from vgpu_kubectl.output.commands import with_flags
@@ -43,7 +44,7 @@ def warnings(api: Api, target: Target, plan: Plan) -> Iterator[str]:
                 totals = edits.added_totals(share.own, change.after, len(plan.keep) + bool(plan.add))
                 replicas = find_replicas(api, target.pod)
                 keeping = _explain_keeping(api, target, replicas, totals)
-                yield f"{replicas.controller} replaces a pod at its original size\n  {keeping}"
+                yield markup(t"{replicas.controller} replaces a pod at its original size\n  {keeping}")
 
 
 def explain_change(api: Api, target: Target, wanted: RequestedTotals) -> str:
@@ -55,15 +56,19 @@ def explain_change(api: Api, target: Target, wanted: RequestedTotals) -> str:
     held = reduce(Size.or_more, (edits.usable(share) for _, share in shares), ZERO)
     lowered = changed_totals(held, least([held, wanted.applied_to(held)]))
     if not is_measured(floor, lowered):
-        return f"the peak usage of {subject} is not known, so measure it before you lower its manifest: docs/use/right-size.md"
+        return markup(
+            t"the peak usage of {subject} is not known, so measure it before you lower its manifest: docs/use/right-size.md"
+        )
     totals = RequestedTotals(*map(_raised, astuple(wanted), astuple(held), astuple(floor), strict=True))
     if totals == UNCHANGED:
         return f"the peak usage of {subject}, with its margin, allows no smaller size"
     if (totals.memory_bytes or 0) > held.memory_bytes and plan_edit(target.pod, replicas.controller, "").risks:
         memory = RequestedTotals(totals.memory_bytes, None)
-        return f"a pod would stop for memory that none holds yet, so first resize with only `{memory}`, and then repeat this"
-    lead = "to get this size" if totals == wanted else f"the peak usage of {subject} needs `{totals}`; to get that size"
-    return f"{lead} with a new pod, {_format_edit(Adviser(facts, replicas, target).edit(totals), api)}"
+        return markup(
+            t"a pod would stop for memory that none holds yet, so first resize with only `{memory}`, and then repeat this"
+        )
+    lead = "to get this size" if totals == wanted else markup(t"the peak usage of {subject} needs `{totals}`; to get that size")
+    return markup(t"{lead} with a new pod, {_format_edit(Adviser(facts, replicas, target).edit(totals), api)}")
 
 
 def _explain_keeping(api: Api, target: Target, replicas: Replicas, totals: RequestedTotals) -> str:
@@ -73,9 +78,9 @@ def _explain_keeping(api: Api, target: Target, replicas: Replicas, totals: Reque
         return f"this size in its manifest would take from the replicas that hold more: {listed(larger)}"
     keeping = plan_keeping(Facts(api, api.namespace), replicas, target, totals)
     if keeping.edit:
-        return f"to keep this size, {_format_edit(keeping.edit, api)}"
+        return markup(t"to keep this size, {_format_edit(keeping.edit, api)}")
     if keeping.obstacles:
-        return "\n  ".join(as_text(obstacle, api.kubectl_flags) for obstacle in keeping.obstacles)
+        return join("\n  ", (as_text(obstacle, api.kubectl_flags) for obstacle in keeping.obstacles))
     lines = (with_flags(command, api.kubectl_flags) for command in keeping.resizes)
     return "\n    ".join(["to keep this size, first resize the other replicas:", *lines])
 
@@ -90,6 +95,6 @@ def _raised(amount: int | None, held: int, floor: int) -> int | None:
 def _format_edit(change: LastingChange, api: Api) -> str:
     """Formats the edit. Its command or its risk has a line of its own."""
     if change.command:
-        return f"{change.edit}:\n    {with_flags(change.command, api.kubectl_flags)}"
+        return markup(t"{change.edit}:\n    {with_flags(change.command, api.kubectl_flags)}")
     edit = as_text(Explanation(change.edit, *change.notes))
-    return f"{edit}\n  risk: {as_text(Explanation(*change.risks))}" if change.risks else edit
+    return markup(t"{edit}\n  risk: {as_text(Explanation(*change.risks))}") if change.risks else edit

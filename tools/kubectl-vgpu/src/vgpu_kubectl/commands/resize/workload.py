@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from vgpu_kubectl.extensions.plan import Plan
 from vgpu_kubectl.extensions.target import Target, is_live
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.owners import list_workload_pods
 from vgpu_kubectl.output.terminal.answer import CommandResult
 from vgpu_kubectl.output.terminal.printing import print_stderr
@@ -37,7 +38,7 @@ def find_pod_names(api: Api, kind: str, name: str) -> list[str]:
         raise Rejected(f"{workload} does not exist in namespace {api.namespace}; use -n for another namespace") from error
     if names := sorted(pod["metadata"]["name"] for pod in pods if is_live(pod)):
         return names
-    raise Rejected(f"{workload} has no pods; `kubectl vgpu why {workload}` shows the reason")
+    raise Rejected(markup(t"{workload} has no pods; `kubectl vgpu why {workload}` shows the reason"))
 
 
 def resize_each(pods: Sequence[str], resize: Callable[[str], AppliedChange]) -> tuple[list[AppliedChange], dict[str, str]]:
@@ -62,7 +63,7 @@ def summarize(api: Api, workload: str, changes: Sequence[AppliedChange], failure
     for pod, reason in failures.items():
         by_reason.setdefault(reason, []).append(f"pod/{pod}")
     shown = [line for change in changes for line in change.result.shown]
-    shown += [f"{', '.join(pods)} not resized: {reason}" for reason, pods in by_reason.items()]
+    shown += [markup(t"{', '.join(pods)} not resized: {reason}") for reason, pods in by_reason.items()]
     if failures:
         shown.append(f"{workload}: {len(failures)} of {len(changes) + len(failures)} pods not resized: {', '.join(failures)}")
     document = {

@@ -14,6 +14,7 @@ from vgpu_kubectl.commands.selftest.policy.check import Check, format_checks, sk
 from vgpu_kubectl.commands.selftest.run import Run
 from vgpu_kubectl.commands.selftest.sharing import COMPONENTS, SharingRun
 from vgpu_kubectl.commands.selftest.short_form import validate_short_form
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.installed.location import find_installation
 from vgpu_kubectl.output.commands import add_flags
 from vgpu_kubectl.output.terminal.answer import CommandResult
@@ -68,7 +69,7 @@ def _skipped_for_room(run: Run) -> Check:
     if run.are_nodes_full:
         return skipped("pod", "other pods fill the GPU nodes, so enforcement was not tested", pod_check.FULL_NODES)
     if obstacle := run.loan_obstacle:
-        return skipped("pod", f"{obstacle.message}, so enforcement was not tested", obstacle.remedy)
+        return skipped("pod", markup(t"{obstacle.message}, so enforcement was not tested"), obstacle.remedy)
     device = kinds.describe(run.scope.kind, run.limit_bytes)
     return skipped("pod", f"the GPUs are in use and have no room for {device}, so enforcement was not tested", pod_check.FULL)
 
@@ -94,7 +95,7 @@ def _run_and_delete(run: Run) -> list[Check]:
         checks = list(run.checks())
     except BaseException:
         if (cleanup := run.job.delete()).remedy:
-            print_stderr(add_flags(f"cleanup failed: {cleanup.message}; {cleanup.remedy}", run.api.kubectl_flags))
+            print_stderr(add_flags(markup(t"cleanup failed: {cleanup.message}; {cleanup.remedy}"), run.api.kubectl_flags))
         raise
     return [*checks, run.job.delete()]
 

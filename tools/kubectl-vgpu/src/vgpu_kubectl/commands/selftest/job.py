@@ -8,6 +8,7 @@ from contextlib import suppress
 from vgpu_kube.documents import Document
 from vgpu_kubectl.commands.selftest.policy import attach_manifests, kinds, manifests
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, passed
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.events import latest_warnings
 from vgpu_kubectl.output.commands import DELETE_TIMEOUT
 from vgpu_kubectl.transport.api import Api
@@ -77,7 +78,9 @@ class ProbeJob:
                 has_claim = ("resourceclaims", self.name) in self._may_exist
                 return passed("cleanup", f"the Job{', its pod and its claim' if has_claim else ' and its pod'} are deleted")
         except ApiFailed as failure:
-            return failed("cleanup", str(failure), f"wait until the Job expires, or run `kubectl delete {job} {DELETE_TIMEOUT}`")
+            return failed(
+                "cleanup", str(failure), markup(t"wait until the Job expires, or run `kubectl delete {job} {DELETE_TIMEOUT}`")
+            )
         return failed("cleanup", f"{job} is still terminating after {_DELETION_S} s", "check the node's kubelet and dra-plugin")
 
     def _create(self, resource: str, document: Document) -> Document:

@@ -7,6 +7,7 @@ from vgpu_kubectl.commands.selftest.policy import kinds
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed
 from vgpu_kubectl.commands.selftest.policy.pod_check import DOCTOR
 from vgpu_kubectl.installation.reading import on_node
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model import services
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.installed.location import find_installation
@@ -60,12 +61,12 @@ def read_installed(api: Api, node: str, scope: kinds.Scope) -> Document:
     if device_plugins:
         message = f"only device-plugin runs on {node or 'the GPU nodes'}, and it serves no claims"
         raise ProbeNotRunning(
-            failed("pod", message, "omit --kind, name a node on which dra-plugin runs, or run `kubectl vgpu doctor`")
+            failed("pod", message, markup("omit --kind, name a node on which dra-plugin runs, or run `kubectl vgpu doctor`"))
         )
     if node and find_outside(api, [node]):
-        remedy = "name a node of the pool, or none; to add this node, see docs/migrate/node-by-node.md"
+        remedy = markup("name a node of the pool, or none; to add this node, see docs/migrate/node-by-node.md")
         raise ProbeNotRunning(failed("pod", f"{node} is outside the pool", remedy))
-    remedy = f"install the DRA driver, and label the GPU node {LABEL}=true: docs/operate/setup.md"
+    remedy = markup(t"install the DRA driver, and label the GPU node {LABEL}=true: docs/operate/setup.md")
     raise ProbeNotRunning(failed("pod", f"no vgpu-manager pod runs on {node or 'any node'}", remedy))
 
 

@@ -20,6 +20,7 @@ from vgpu_kubectl.explain.reader import PodReader
 from vgpu_kubectl.explain.unscheduled.placement import Placement
 from vgpu_kubectl.explain.unscheduled.tenant.scheduler_message import lacks_gpus
 from vgpu_kubectl.installation.reading import on_node
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.cluster import read_cluster
 from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.installed.workloads import LABEL
@@ -31,7 +32,7 @@ from vgpu_state.files.selftest_log import ProbeStep, decode_results
 from vgpu_state.usage import NodeUsage
 
 _BLOCKED_S = 15  # longer than the scheduler's backoff: the pod can be unschedulable only because it is older than its claim
-_PERMISSIONS = "ask an administrator to run this command, or for the permissions in docs/use/doctor.md#permissions"
+_PERMISSIONS = markup("ask an administrator to run this command, or for the permissions in docs/use/doctor.md#permissions")
 
 
 class Run:
@@ -66,7 +67,7 @@ class Run:
         except Forbidden as failure:
             yield failed("pod", str(failure), _PERMISSIONS if " cannot " in str(failure) else pod_check.REJECTED)
         except ApiFailed as failure:
-            yield failed("pod", str(failure), "check --context and --namespace, then run `kubectl vgpu doctor`")
+            yield failed("pod", str(failure), markup("check --context and --namespace, then run `kubectl vgpu doctor`"))
 
     def steps(self) -> Iterator[Check]:
         node = self.read_node()
@@ -83,7 +84,7 @@ class Run:
             checks = list(validate_device(log, scope.kind, device=self._read_allocated(), node=self.read_node()))
         yield from checks
         if scope.has_compute and not scope.measures_compute:
-            yield skipped("compute", "only the kind `share` has a compute limit")
+            yield skipped("compute", markup("only the kind `share` has a compute limit"))
         if any((check.name, check.result) == ("cuda", "pass") for check in checks):
             yield from self._check_usage(pod, log)
         if scope.is_dynamic:
@@ -166,7 +167,7 @@ class Run:
         try:
             return self.api.get(f"/api/v1/nodes/{self.node}")
         except NotFound as error:
-            remedy = f"name a node from `kubectl get nodes -l {LABEL}=true`"
+            remedy = markup(t"name a node from `kubectl get nodes -l {LABEL}=true`")
             raise offers.ProbeNotRunning(failed("pod", f"node {self.node} does not exist", remedy)) from error
         except Forbidden:
             self.api.hidden.add("nodes")
@@ -222,7 +223,7 @@ class Run:
             self.is_full, self.are_nodes_full = room.is_full(placement), room.are_nodes_full(placement)
         if self.is_full or self.are_nodes_full:
             remedy = pod_check.FULL if self.is_full else pod_check.FULL_NODES
-        return failed("pod", f"did not start: {as_text(Explanation(*reasons))}", remedy)
+        return failed("pod", markup(t"did not start: {as_text(Explanation(*reasons))}"), remedy)
 
     def read_slices(self) -> Iterator[Document]:
         return self.api.list_everywhere("resourceslices", **on_node(self.node or ""))

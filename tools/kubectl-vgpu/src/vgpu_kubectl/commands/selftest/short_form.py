@@ -11,6 +11,7 @@ from vgpu_kubectl.commands.selftest.policy import manifests
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, passed, skipped
 from vgpu_kubectl.commands.selftest.policy.pod_check import DOCTOR
 from vgpu_kubectl.commands.selftest.run import Run
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.installed.location import find_installation
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed
@@ -33,10 +34,12 @@ def validate_short_form(run: Run) -> Iterator[Check]:
         rejected = f"a pod with {_LIMIT} is rejected in namespace {api.namespace}"
         if re.search(rf'failed calling webhook "[\w.-]+\.{re.escape(driver.NAME)}"', str(failure)):
             cause = str(failure).rpartition('": ')[2]  # what precedes it is the webhook's URL, whose path is a secret
-            remedy = f"allow the control plane to reach port {', '.join(ports)} of the vgpu-webhook pods: docs/operate/webhook.md"
+            remedy = markup(
+                t"allow the control plane to reach port {', '.join(ports)} of the vgpu-webhook pods: docs/operate/webhook.md"
+            )
             yield failed(_NAME, f"{rejected}: the API server cannot call the webhook ({cause})", remedy if ports else DOCTOR)
         elif "was not converted to a claim" not in str(failure):
-            yield skipped(_NAME, f"not tested in namespace {api.namespace}: {failure}")
+            yield skipped(_NAME, markup(t"not tested in namespace {api.namespace}: {failure}"))
         elif ports and not _is_exempt(api):
             yield failed(_NAME, f"{rejected}: the webhook did not convert it", DOCTOR)
     else:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from threading import Lock
 
 from vgpu_kube.documents import Document
+from vgpu_kubectl.markup import Code, pieces_of
 from vgpu_kubectl.transport.errors import ApiFailed, Unreachable
 
 _MIN_PAUSE_S = 3.0
@@ -80,8 +81,29 @@ class _Encoder:
             gpus = node["gpus"]
             _, text = self._gpus[id(gpus)] = before.get(id(gpus)) or (gpus, _as_json(gpus))
             nodes.append(_with_encoded(node, "gpus", text))
-        body = _with_encoded(document, "nodes", f"[{','.join(nodes)}]").encode()
+        body = _with_encoded(_with_code_apart(document), "nodes", f"[{','.join(nodes)}]").encode()
         return EncodedDocument(body=body, version=f'"{hashlib.sha256(body).hexdigest()[:16]}"')
+
+
+def _with_code_apart(document: Document) -> Document:
+    """Returns the document with its messages in the form of the page's `writeMessage`."""
+    changed: dict[str, object] = {name: _as_message(document[name]) for name in ("empty", "problem") if name in document}
+    if notes := document.get("notes"):
+        changed["notes"] = list(map(_as_message, notes))
+    if waiting := document.get("waiting"):
+        changed["waiting"] = [{**pod, "reasons": list(map(_as_message, pod["reasons"]))} for pod in waiting]
+    return {**document, **changed}
+
+
+def _as_message(text: str) -> str | list[str]:
+    """Returns a text without code as it is. Otherwise, text and code alternate in the list."""
+    parts = [""]
+    for piece in pieces_of(text):
+        if isinstance(piece, Code):
+            parts += (piece.text, "")
+        else:
+            parts[-1] += str(piece)
+    return parts if parts[1:] else text
 
 
 def _with_encoded(document: Document, name: str, text: str) -> str:

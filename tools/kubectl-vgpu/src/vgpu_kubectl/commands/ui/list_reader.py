@@ -33,6 +33,7 @@ from vgpu_kubectl.explain.unscheduled.pending import Fit, evaluate_pending
 from vgpu_kubectl.explain.unscheduled.tenant.limits import denying_quota, is_budget_denial, quota_that_cannot_count
 from vgpu_kubectl.explain.unscheduled.tenant.view import NamespaceView
 from vgpu_kubectl.explain.unscheduled.unknowns import unchecked_in_spec
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.events import Reported, scheduling_message
 from vgpu_kubectl.model.snapshot import full_name, read_pod
 from vgpu_kubectl.transport.api import Api
@@ -46,8 +47,10 @@ _NORMAL_START = timedelta(minutes=1)  # a younger pod without errors is not wort
 _CONVERTIBLE = short_form.NAMES.all | LEGACY_RESOURCES  # whether they are converted depends on the namespace
 _DENIALS = (denying_quota, quota_that_cannot_count, is_budget_denial)
 _SHOW_CAPACITY = ("resourceslices", "nodes", "deviceclasses")
-_TOO_MANY = Reason(Cause.UNDECIDED, "too many different pods are pending to evaluate all", "run `kubectl vgpu why` for this one")
-_REMEDY = Reason(Cause.OBSTACLE_REMEDY, "`kubectl vgpu why` prints the remedy")
+_TOO_MANY = Reason(
+    Cause.UNDECIDED, "too many different pods are pending to evaluate all", markup("run `kubectl vgpu why` for this one")
+)
+_REMEDY = Reason(Cause.OBSTACLE_REMEDY, markup("`kubectl vgpu why` prints the remedy"))
 
 _Name = tuple[str, str]
 """A namespace, and a name or a UID."""
@@ -93,7 +96,11 @@ class ListReader(PodReader):
         """Points to `why` for each failed container with a claim, because its log may have the cause."""
         names = (spec["name"] for spec in fields.containers(pod) if fields.claim_references(pod, spec))
         return [
-            Reason(Cause.UNREAD_LOG, f"container {name} has failed", "`kubectl vgpu why` checks its log for a lack of GPU memory")
+            Reason(
+                Cause.UNREAD_LOG,
+                f"container {name} has failed",
+                markup("`kubectl vgpu why` checks its log for a lack of GPU memory"),
+            )
             for name in names
             if _has_failed(container_status(pod, name))
         ]

@@ -10,6 +10,7 @@ from vgpu_kubectl.commands.ui.document import PageDescriber, split_by_node
 from vgpu_kubectl.commands.ui.pending import explain_waiting
 from vgpu_kubectl.commands.ui.usage import RecentUsage
 from vgpu_kubectl.installation import removed_plugins
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model import documents
 from vgpu_kubectl.model.cluster import Cluster, Gpu, build_cluster, build_gpu
 from vgpu_kubectl.model.devices.taint_rules import with_taint_rules
@@ -19,7 +20,7 @@ from vgpu_kubectl.output.commands import add_flags
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, TimedOut
 
-_NO_GPUS = "No node publishes GPUs. Run `kubectl vgpu doctor` to see what is missing."
+_NO_GPUS = markup("No node publishes GPUs. Run `kubectl vgpu doctor` to see what is missing.")
 _NO_PERMISSION = "You cannot view the GPUs of this cluster. Ask its administrator for permission to list resourceslices."
 
 

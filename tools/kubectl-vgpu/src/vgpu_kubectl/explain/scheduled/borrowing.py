@@ -15,6 +15,7 @@ from vgpu_kubectl.advice.room import borrowed_bytes
 from vgpu_kubectl.explain.reasons import Cause, Reason
 from vgpu_kubectl.explain.scheduled.memory.cuda_errors import OutOfMemory
 from vgpu_kubectl.explain.scheduled.memory.overruns import Container
+from vgpu_kubectl.markup import Link, markup
 from vgpu_kubectl.model import sizes
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.documents import gpu_number
@@ -90,7 +91,10 @@ def explain_denial(container: Container, error: OutOfMemory | None, happened: st
         *(clause for obstacle in obstacles for clause in obstacle.facts),
     ]
     settings = [Explanation(error.setting).after("or change the engine's settings: ")] if error and error.setting else []
-    return [Explanation(*facts), Explanation(*(obstacle.remedy for obstacle in obstacles), *settings, f"see {borrowing.PAGE}")]
+    return [
+        Explanation(*facts),
+        Explanation(*(obstacle.remedy for obstacle in obstacles), *settings, markup(t"see {Link(borrowing.PAGE)}")),
+    ]
 
 
 def _message_between(container: Container, reason: str, start: datetime, end: datetime) -> list[Explanation]:

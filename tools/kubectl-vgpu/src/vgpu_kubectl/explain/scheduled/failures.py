@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.explain.reports import quote
+from vgpu_kubectl.markup import Command, Markup
 from vgpu_kubectl.model.events import current_events, latest_reports
 from vgpu_kubectl.model.messages.explanation import Explanation, Part, Quote
 from vgpu_kubectl.model.objects import containers
@@ -30,7 +31,7 @@ def explain_failure(pod: Document, events: Iterable[Document]) -> list[Part]:
 def explain_exits(pod: Document) -> Iterator[Part]:
     """Yields a sentence for each container of a pod that has failed."""
     logs = f"kubectl logs {pod['metadata']['name']} -n {pod['metadata']['namespace']}"
-    symptoms = containers.find_symptoms(pod, lambda container, _code: f"see `{logs} -c {container}`")
+    symptoms = containers.find_symptoms(pod, lambda container, _code: Markup("see ", Command(f"{logs} -c {container}")))
     return (symptom.explanation for symptom in symptoms)
 
 

@@ -11,6 +11,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.explain.scheduled.memory.out_of_memory import container_status, read_log
 from vgpu_kubectl.installation import driver
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import Explanation
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed
@@ -45,8 +46,10 @@ def explain_old_driver(api: Api, pod: Document) -> Iterator[Explanation]:
             yield (
                 Explanation(
                     f"container {name} loaded a libcuda that does not match the NVIDIA driver of {node}{_versions(api, node)}",
-                    "remove the image's `compat` directory from LD_LIBRARY_PATH, and keep /usr/local/nvidia/lib64 in it: "
-                    "docs/operate/driver.md#with-and-without-the-nvidia-container-toolkit",
+                    markup(
+                        "remove the image's `compat` directory from LD_LIBRARY_PATH, and keep /usr/local/nvidia/lib64 in it: "
+                        "docs/operate/driver.md#with-and-without-the-nvidia-container-toolkit"
+                    ),
                 )
             )
 
@@ -59,8 +62,10 @@ def explain_signals(api: Api, pod: Document) -> Iterator[Explanation]:
                 Explanation(
                     f"container {container['name']} exited at its first CUDA call, because the external enforcement library does "
                     "not survive an ignored SIGCHLD or a signal handler there",
-                    "restore the default for SIGCHLD, and make that call before you install handlers and timers: "
-                    "docs/operate/enforcement-library.md#use-upstreams-library",
+                    markup(
+                        "restore the default for SIGCHLD, and make that call before you install handlers and timers: "
+                        "docs/operate/enforcement-library.md#use-upstreams-library"
+                    ),
                 )
             )
 

@@ -14,6 +14,7 @@ from vgpu_kubectl.explain.scheduled import borrowing
 from vgpu_kubectl.explain.scheduled.memory.growth import explain_growth, explain_outgrown_manifest
 from vgpu_kubectl.explain.scheduled.memory.out_of_memory import containers_with_claims
 from vgpu_kubectl.explain.scheduled.memory.overruns import Container
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model import sizes
 from vgpu_kubectl.model.amounts import format_duration, format_quantity
 from vgpu_kubectl.model.documents import gpu_number
@@ -39,7 +40,7 @@ class Measurement:
             yield f"container {container.name}: {_describe_share(share)}"
         if not self.shares and container.share:
             size = format_quantity(container.share.limit_bytes)
-            yield f"container {container.name}: share {size}, usage unknown: docs/use/kubectl-vgpu.md#your-own-usage"
+            yield markup(t"container {container.name}: share {size}, usage unknown: docs/use/kubectl-vgpu.md#your-own-usage")
         if age := _age_of_recent_exit(container):
             end = container.termination
             reason = f" ({end['reason']})" if end.get("reason") else ""

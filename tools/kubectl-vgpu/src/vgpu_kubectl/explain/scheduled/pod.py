@@ -15,6 +15,7 @@ from vgpu_kubectl.explain.scheduled.measurements import Measurement
 from vgpu_kubectl.explain.scheduled.node import current_reports, needs_node
 from vgpu_kubectl.explain.unscheduled import preemption, unknowns
 from vgpu_kubectl.installation import driver
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.events import Reported, container_symptoms, explain_stale_allocation
 from vgpu_kubectl.model.messages.explanation import Explanation, It, Part
 from vgpu_kubectl.model.objects.conditions import find_condition
@@ -25,7 +26,9 @@ from vgpu_kubectl.transport.errors import ApiFailed, NotFound
 
 _UNREQUESTED = "VgpuGpuNotRequested"
 _UNCHECKED = Reason(
-    Cause.UNCHECKED_NODE, "pods are pending on too many nodes to check the driver on all", "run `kubectl vgpu why` for this one"
+    Cause.UNCHECKED_NODE,
+    "pods are pending on too many nodes to check the driver on all",
+    markup("run `kubectl vgpu why` for this one"),
 )
 
 

@@ -12,6 +12,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.extension import REASON_SHRINK_PENDING
 from vgpu_kubectl.explain.reports import quote
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.events import latest_reports, written_at
 from vgpu_kubectl.model.messages.explanation import Explanation, It, Part, Step
 from vgpu_kubectl.model.pod_parts import allocation_results
@@ -112,7 +113,7 @@ def _explain_kubelet(pod: Document, claims: Iterable[Document], around: NodeObst
     return [
         Explanation(
             It("is Terminating, and waits for kubelet to stop it and dra-plugin to release its GPU"),
-            f"if that lasts, an administrator finds the cause with `kubectl vgpu doctor {node}`, or in kubelet's log",
+            markup(t"if that lasts, an administrator finds the cause with `kubectl vgpu doctor {node}`, or in kubelet's log"),
         ),
         *(_explain_force(pod, around) if is_overdue else ()),
     ]
@@ -123,6 +124,10 @@ def _explain_force(pod: Document, around: NodeObstacles) -> list[Part]:
     if around.has_running_target or around.shrink or around.survivors:
         return list(around.survivors)
     if not _has_exited(pod):
-        return [f"you can force its deletion once `crictl ps` on {pod['spec']['nodeName']} shows that its containers have exited"]
+        return [
+            markup(
+                t"you can force its deletion once `crictl ps` on {pod['spec']['nodeName']} shows that its containers have exited"
+            )
+        ]
     command = f"kubectl delete pod/{pod['metadata']['name']} -n {pod['metadata']['namespace']} {DELETE_TIMEOUT} --force"
     return [Step("none of its containers runs, so you can force its deletion, which also lets a drain continue", (command,))]

@@ -104,7 +104,8 @@ def _explain_return(node: Node, gone: Names) -> Part:
         return ""
     verb = "replace their pods" if owners[1:] else "replaces its pods"
     return Explanation(
-        f"{listed(owners)} {verb}, and a replacement may take the same room", "to free it, shrink, scale down or stop a workload"
+        f"{listed(owners)} {verb}, and a replacement may take the same room",
+        "to free it, shrink, scale down or stop a workload",
     )
 
 

@@ -29,6 +29,7 @@ from vgpu_kubectl.explain.unscheduled.pool.offers import explain_share
 from vgpu_kubectl.explain.unscheduled.pool.other_stacks import explain_short_form
 from vgpu_kubectl.explain.unscheduled.tenant import remedies, scheduler_message, smaller, taints
 from vgpu_kubectl.explain.unscheduled.tenant.view import NamespaceView, for_remedies
+from vgpu_kubectl.markup import Link, markup
 from vgpu_kubectl.model.events import NO_ROOM, scheduling_condition, scheduling_message
 from vgpu_kubectl.model.messages.explanation import Explanation, It, Part
 from vgpu_kubectl.model.messages.foreign import parse_message
@@ -134,7 +135,9 @@ def _explain_gates(pod: Document, gates: Sequence[str]) -> Iterator[Part]:
         yield (
             Explanation(
                 It(f"waits for Kueue{f' in the queue {queue}' if queue else ''} (scheduling gate {', '.join(of_kueue)})"),
-                f"`kubectl describe workloads -n {pod['metadata']['namespace']}` shows the reason: docs/operate/queues.md",
+                markup(
+                    t"`kubectl describe workloads -n {pod['metadata']['namespace']}` shows the reason: docs/operate/queues.md"
+                ),
             )
         )
     for gate in gates:
@@ -152,7 +155,7 @@ def _explain_starting(placement: Placement, pod: Document) -> Iterator[Part]:
             Explanation(
                 f"these nodes have the startup taint until they can serve GPU pods: {listed(names)}",
                 "do not tolerate it",
-                f"if it lasts, run `kubectl vgpu doctor {names[0]}`",
+                markup(t"if it lasts, run `kubectl vgpu doctor {names[0]}`"),
             )
         )
 
@@ -176,7 +179,7 @@ def _explain_leak(placement: Placement, pod: Document, claims: Sequence[Document
         return None
     return Explanation(
         f"{cause} can make the scheduler of Kubernetes 1.36.2 overlook free GPUs",
-        parse_message(LEAK_REMEDY).before(f", or {remedy}: {PAGE}"),
+        (markup(t"{LEAK_REMEDY}, or {remedy}: {Link(PAGE)}")),
     )
 
 
@@ -237,7 +240,9 @@ def _evaluate_room(placement: Placement, view: NamespaceView | None, *, can_advi
     if placement.excluded and not placement.eligible:
         named = listed_by_cause({node.name: why for node, why in placement.excluded.items()})
         remedy = _tolerate(placement, _with_room(placement), view) or _tolerate(placement, list(placement.excluded), view)
-        return Fit(reasons=[Reason(Cause.SHORTAGE, It(f"cannot be scheduled to any GPU node ({named})"), remedy)], fits=False)
+        return Fit(
+            reasons=[Reason(Cause.SHORTAGE, It(markup(t"cannot be scheduled to any GPU node ({named})")), remedy)], fits=False
+        )
     removal = plan_removal(placement, view) if can_advise else None
     return _evaluate_shortage(placement, removal, unchecked).plus(
         explain_oversized(placement, removal, view),
@@ -280,17 +285,19 @@ def _explain_shortage(placement: Placement) -> list[Part]:
     others = {node.name: [name for name in placement.lacking(node) if "/" not in name] for node in roomy or placement.eligible}
     named = listed_by_cause({node: ", ".join(names) for node, names in others.items() if names})
     if roomy:
-        return [f"the nodes whose GPUs have room have too little of other resources ({named})"]
+        return [markup(t"the nodes whose GPUs have room have too little of other resources ({named})")]
     reasons = [*resources.explain_resources(placement), *shares.explain_placement(placement)]
     reasons = reasons or [f"no single node has room for {', '.join(placement.resources)} and the pod's other requests"]
-    return [*reasons, f"some nodes also have too little of other resources ({named})"] if named else reasons
+    return [*reasons, markup(t"some nodes also have too little of other resources ({named})")] if named else reasons
 
 
 def _explain_excluded(placement: Placement, view: NamespaceView | None) -> Iterator[Part]:
     """Names the excluded nodes that have room. They are irrelevant to a companion pod, which is tied to its target's node."""
     if not placement.is_companion and (nodes := _with_room(placement)):
         named = listed_by_cause({node.name: placement.excluded[node] for node in nodes})
-        yield Explanation(f"other nodes have room, but it cannot be scheduled there ({named})", _tolerate(placement, nodes, view))
+        yield Explanation(
+            markup(t"other nodes have room, but it cannot be scheduled there ({named})"), _tolerate(placement, nodes, view)
+        )
 
 
 def _with_room(placement: Placement) -> list[Node]:

@@ -16,6 +16,7 @@ from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import obstacle, selects_node
 from vgpu_kube.scheduling.volumes import is_accessible
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.model.requests import extended_claim, parse_claim
 from vgpu_kubectl.model.sizes import Size
@@ -167,8 +168,8 @@ class Placement:
         if Kind.HOTPLUG in kinds and not any(device.id.device == driver.HOTPLUG_DEVICE for device in node.devices):
             # The class comes with components/gpu-hotplug, so that is installed if the user can see the class.
             enable = "add components/gpu-hotplug (Helm: components.gpu-hotplug=true)"
-            advice = f"run `kubectl vgpu doctor {node.name}`" if self.snapshot.classes.is_complete else enable
-            yield f"it does not publish the hotplug device; {advice}"
+            advice = markup(t"run `kubectl vgpu doctor {node.name}`") if self.snapshot.classes.is_complete else enable
+            yield markup(t"it does not publish the hotplug device; {advice}")
 
 
 def allocations_on(node: Node, gone: Names = NO_HOLDERS) -> list[DeviceUse]:

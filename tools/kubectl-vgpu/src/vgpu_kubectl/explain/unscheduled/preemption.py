@@ -7,6 +7,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling import holds
 from vgpu_kubectl.explain.reasons import Cause, Reason, about
+from vgpu_kubectl.markup import Link, markup
 from vgpu_kubectl.model.events import NO_ROOM, scheduling_message, written_at
 from vgpu_kubectl.model.messages.explanation import It, Part
 from vgpu_kubectl.model.messages.foreign import parse_message
@@ -14,11 +15,13 @@ from vgpu_kubectl.model.objects.conditions import find_condition
 from vgpu_kubectl.model.snapshot import Snapshot
 
 REASONS = (holds.REASON_PREEMPTING, holds.REASON_NOT_PREEMPTING)
-NEEDS_COMPONENT = (
-    "Kubernetes has no preemption for DRA devices (KEP-5690), so its priority frees a GPU only with components/preemption (Helm: "
-    f"components.preemption=true): {holds.PAGE}"
+NEEDS_COMPONENT = markup(
+    t"Kubernetes has no preemption for DRA devices (KEP-5690), so its priority frees a GPU only with components/preemption "
+    t"(Helm: components.preemption=true): {Link(holds.PAGE)}"
 )
-_HELD_GPUS = "a hold ends when the preempted pods have terminated, and `kubectl vgpu doctor` reports one whose pod is gone"
+_HELD_GPUS = markup(
+    "a hold ends when the preempted pods have terminated, and `kubectl vgpu doctor` reports one whose pod is gone"
+)
 _LIMIT = timedelta(seconds=holds.MAX_HOLD_S)
 
 
@@ -26,7 +29,7 @@ def explain_victim(pod: Document) -> list[Reason]:
     """Returns a reason if the controller has preempted the pod."""
     condition = find_condition(pod, "DisruptionTarget") or {}
     is_victim = condition.get("reason") == holds.REASON_PREEMPTED
-    fact = parse_message(str(condition.get("message"))).after(It("was ")).before(f": {holds.PAGE}")
+    fact = parse_message(str(condition.get("message"))).after(It("was ")).before(markup(t": {Link(holds.PAGE)}"))
     return [Reason(Cause.PREEMPTED, fact)] if is_victim else []
 
 

@@ -15,6 +15,7 @@ from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.explain.unscheduled.placement import Placement, free_amount
 from vgpu_kubectl.explain.unscheduled.tenant.view import NamespaceView
 from vgpu_kubectl.installation import unconverted
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.installed import converters
 from vgpu_kubectl.model.messages.explanation import Explanation, It, Part, add_component
@@ -143,7 +144,7 @@ def explain_missing_memory(pod: Document) -> Iterator[Part]:
                 yield (
                     Explanation(
                         f"container {container} has {names.cores} but no memory, so it needs all memory of a GPU",
-                        f"add `{names.memory}` to its limits, with the MiB that it uses",
+                        markup(t"add `{names.memory}` to its limits, with the MiB that it uses"),
                     )
                 )
 
@@ -172,7 +173,10 @@ def _without_component(device_class: str, snapshot: Snapshot) -> Part:
 
 def _hint(name: str, snapshot: Snapshot) -> _Hint:
     if unhealthy := [node.name for node in snapshot.nodes if node.capacity.get(name)]:
-        return _Hint(f"those of {listed(unhealthy)} are unhealthy, or their device plugin is down", "run `kubectl vgpu doctor`")
+        return _Hint(
+            f"those of {listed(unhealthy)} are unhealthy, or their device plugin is down",
+            markup("run `kubectl vgpu doctor`"),
+        )
     if name.startswith(f"{driver.NAME}/") or ("nvidia" in name and name.endswith(("/memory", "/cores", "/count"))):
         return _Hint(advice=f"the short form has {short_form.MEMORY}, {short_form.CORES}, {short_form.COUNT} and {MAX_MEMORY}")
     if not name.startswith(NVIDIA):
@@ -187,7 +191,7 @@ def _hint(name: str, snapshot: Snapshot) -> _Hint:
     elif name.startswith(f"{NVIDIA}mig-") and "mig" in types:
         is_installed = any(resource.startswith(f"{NVIDIA}mig-") for resource in snapshot.classes.extended)
         unknown = Explanation(
-            "no DeviceClass has this name", "correct the profile, or add a class: docs/operate/mig.md#request-a-device"
+            "no DeviceClass has this name", markup("correct the profile, or add a class: docs/operate/mig.md#request-a-device")
         )
         hints.append(unknown if is_installed else _without_component("mig-manager", snapshot))
     elif name != WHOLE_GPU_RESOURCE and not name.startswith((f"{WHOLE_GPU_RESOURCE}.", f"{NVIDIA}mig-")):
@@ -196,6 +200,6 @@ def _hint(name: str, snapshot: Snapshot) -> _Hint:
             if snapshot.converts_legacy_names
             else "components/old-names can convert"
         )
-        hints.append(f"{how} a renamed resource of HAMi: docs/migrate/legacy-names.md")
+        hints.append(markup(t"{how} a renamed resource of HAMi: docs/migrate/legacy-names.md"))
     question = "is device-plugin installed and configured for it, and the node labelled?"
     return _Hint(advice=Explanation(*hints)) if hints else _Hint(question)

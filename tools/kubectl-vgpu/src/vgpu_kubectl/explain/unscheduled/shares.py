@@ -26,6 +26,7 @@ from vgpu_kubectl.explain.unscheduled.devices import admin, dynamic_mig, host_me
 from vgpu_kubectl.explain.unscheduled.placement import NO_HOLDERS, Placement, free_shares
 from vgpu_kubectl.explain.unscheduled.preemption import explain_tainted
 from vgpu_kubectl.explain.unscheduled.together import advise_on_requests
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.documents import format_taint
 from vgpu_kubectl.model.messages.explanation import Explanation, Part
@@ -88,11 +89,11 @@ def explain_unavailable(placement: Placement) -> Iterator[Reason]:
         yield Reason(
             Cause.OTHER_GPUS,
             f"these nodes are switching their deviceKind, and accept no new claims of this kind: {listed(sorted(switching))}",
-            "see docs/operate/node-pools.md",
+            markup("see docs/operate/node-pools.md"),
         )
     if incomplete:
         fact = f"the ResourceSlices of {listed(sorted(incomplete))} are incomplete"
-        yield Reason(Cause.OTHER_GPUS, fact, "if that lasts, run `kubectl vgpu doctor`")
+        yield Reason(Cause.OTHER_GPUS, fact, markup("if that lasts, run `kubectl vgpu doctor`"))
 
 
 def explain_drivers(placement: Placement) -> Iterator[Explanation]:
@@ -110,7 +111,8 @@ def explain_disks(placement: Placement) -> Iterator[Explanation]:
     blocked = ((node, device.blocking_taints(request.tolerations)) for node, request, device in placement.matches())
     if names := sorted({node.name for node, taints in blocked for taint in taints if taint["key"] == driver.DISK_TAINT}):
         yield Explanation(
-            f"the disk is full or read-only on {listed(names)}", f"`kubectl vgpu doctor {names[0]}` names the directory"
+            f"the disk is full or read-only on {listed(names)}",
+            markup(t"`kubectl vgpu doctor {names[0]}` names the directory"),
         )
 
 
@@ -192,7 +194,7 @@ def _explain_devices(
     anywhere = request.select(of_class)
     if not anywhere and _matches_other_kind(asked, everywhere, placement.snapshot.classes):
         # Without device taints, a node that cannot enforce limits also publishes only whole GPUs.
-        advice = "if none is set, run `kubectl vgpu doctor`" if asked.kind is Kind.SHARE else ""
+        advice = markup("if none is set, run `kubectl vgpu doctor`") if asked.kind is Kind.SHARE else ""
         return [Explanation(parse_message(explain_other_kind(asked)), advice)]
     if not of_class:
         return [_explain_unpublished(asked, everywhere)]
@@ -201,14 +203,14 @@ def _explain_devices(
     matching = {node: selected for node in placement.eligible if (selected := request.select(node.devices))}
     if not matching:
         closed = {node.name: why for node, why in placement.excluded.items() if request.select(node.devices)}
-        return [f"{who} matches devices only on nodes that the pod cannot use ({listed_by_cause(closed)})"]
+        return [markup(t"{who} matches devices only on nodes that the pod cannot use ({listed_by_cause(closed)})")]
     devices = [device for selected in matching.values() for device in selected]
     alike = sum(device.id.driver == driver.NAME and device.known.attribute("type") == asked.kind for device in everywhere)
     if len(anywhere) < alike:
         models = sorted({str(device.known.attribute("profile") or device.known.attribute("productName")) for device in devices})
         who += f", whose selectors match {len(devices)} of the GPUs ({listed(models)}),"
     never = _explain_never(asked, matching, placement, ", of those that it can use" if len(devices) < alike else "")
-    return never or [Explanation(_shortage(request, matching, placement)).after(f"{who} needs {_wanted(asked)}")]
+    return never or [Explanation(_shortage(request, matching, placement)).after(markup(t"{who} needs {_wanted(asked)}"))]
 
 
 def _explain_unmatched(asked: RequestedDevices, of_class: Sequence[PoolDevice], placement: Placement) -> list[Part]:
@@ -249,9 +251,9 @@ def _explain_unpublished(asked: RequestedDevices, devices: Sequence[PoolDevice])
             f"{who} needs a share, and GPUs with unified memory ({whole[0].known.attribute('productName')}) have none",
             "use the device class gpu-manager, or time-slicing",
         )
-    hints = {Kind.MIG: f"enable dynamic MIG, or create instances in advance: {dynamic_mig.PAGE}", Kind.OTHER: ""}
+    hints = {Kind.MIG: markup(t"enable dynamic MIG, or create instances in advance: {dynamic_mig.PAGE}"), Kind.OTHER: ""}
     fact = f"{who} needs {_wanted(asked)}, but no node publishes any"
-    return Explanation(fact, hints.get(asked.kind, "run `kubectl vgpu doctor`"))
+    return Explanation(fact, hints.get(asked.kind, markup("run `kubectl vgpu doctor`")))
 
 
 def _explain_never(asked: RequestedDevices, matching: _ByNode, placement: Placement, scope: str) -> list[Part]:

@@ -13,6 +13,7 @@ from vgpu_kubectl.explain.reasons import Cause, Reason
 from vgpu_kubectl.explain.unscheduled.placement import Placement
 from vgpu_kubectl.explain.unscheduled.resources import unserved
 from vgpu_kubectl.explain.unscheduled.shares import explain_selectors
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import Explanation, Part
 from vgpu_kubectl.model.messages.foreign import parse_message
 from vgpu_kubectl.model.snapshot import Snapshot, required_terms, shown_place
@@ -67,7 +68,9 @@ def explain_unevaluated(request: Request, placement: Placement) -> list[Part]:
             case MissingKey(key):
                 return explain_selectors(request.asked, [device for node in placement.nodes for device in node.devices]) or [
                     Explanation(
-                        f"a selector of {who} or of its class reads `{key}`, which a device lacks ({shown_place(device)})",
+                        markup(
+                            t"a selector of {who} or of its class reads `{key}`, which a device lacks ({shown_place(device)})"
+                        ),
                         "the scheduler aborts when it reaches that device, so correct the name or guard it with has()",
                     )
                 ]

@@ -6,6 +6,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.pods.short_form import MEMORY
 from vgpu_kubectl.explain.reasons import Cause, Reason
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import It
 
 _MARK = "vgpu-manager/no-gpu-request"  # Source: deploy/kustomize/base/unclaimed-gpus.yaml
@@ -20,6 +21,6 @@ def explain_kept_off(pod: Document) -> Iterator[Reason]:
     yield Reason(
         Cause.INVALID_REQUEST,
         It(f"has the runtime class {runtime} but requests no GPU, so it is kept off the nodes that share GPUs"),
-        f"add a share such as `{MEMORY}: 4Gi` to the limits of its container {where}",
+        markup(t"add a share such as `{MEMORY}: 4Gi` to the limits of its container {where}"),
         "if it needs no GPU, remove runtimeClassName instead",
     )

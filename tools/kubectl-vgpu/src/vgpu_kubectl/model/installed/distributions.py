@@ -10,9 +10,10 @@ from dataclasses import dataclass
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import Explanation, Part, add_component
 
-_PAGE = "docs/operate/distributions.md"
+_PAGE = markup("docs/operate/distributions.md")
 _TABLE = 'the table [plugins."io.containerd.nri.v1.nri"]'
 _MANAGER_DIR = "/etc/vgpu-manager"
 _KUBELET_DIR = "/var/lib/kubelet/"
@@ -31,34 +32,34 @@ class Distribution:
 OTHER = Distribution(name="another distribution")
 _TALOS = Distribution(
     name="Talos",
-    enable_nri="apply the machine configuration patch for NRI, or upgrade to Talos 1.14: docs/operate/talos.md",
+    enable_nri=markup("apply the machine configuration patch for NRI, or upgrade to Talos 1.14: docs/operate/talos.md"),
     wrong_paths=(_MANAGER_DIR, "/etc/OpenCL"),
-    remedy=Explanation(add_component("talos"), "with the GPU Operator, set only managerDir: docs/operate/talos.md"),
+    remedy=Explanation(add_component("talos"), markup("with the GPU Operator, set only managerDir: docs/operate/talos.md")),
 )
 _BOTTLEROCKET = Distribution(
     name="Bottlerocket",
-    enable_nri=f"use an NVIDIA variant for Kubernetes 1.36 or newer, which has NRI: {_PAGE}#bottlerocket",
+    enable_nri=markup(t"use an NVIDIA variant for Kubernetes 1.36 or newer, which has NRI: {_PAGE}#bottlerocket"),
     wrong_paths=(_MANAGER_DIR,),
-    remedy=add_component("bottlerocket").before(f": {_PAGE}#bottlerocket"),
+    remedy=add_component("bottlerocket").before(markup(t": {_PAGE}#bottlerocket")),
 )
 _COS = Distribution(
     name="Container-Optimized OS",
     enable_nri="upgrade the node pool to an image with containerd 2",
     wrong_paths=("/etc/OpenCL",),
-    remedy=add_component("gke-cos").before(f": {_PAGE}"),
+    remedy=add_component("gke-cos").before(markup(t": {_PAGE}")),
 )
 _OPENSHIFT = Distribution(
     name="OpenShift",
     enable_nri="set enable_nri = true in CRI-O's table [crio.nri], with a MachineConfig",
     wrong_paths=(_MANAGER_DIR,),
-    remedy=add_component("openshift").before(f": {_PAGE}#openshift"),
+    remedy=add_component("openshift").before(markup(t": {_PAGE}#openshift")),
 )
 _MICROK8S = Distribution(
     name="MicroK8s",
     enable_nri=f"set disable = false in {_TABLE} of /var/snap/microk8s/current/args/containerd-template.toml, adding the "
     "table if it is missing, and restart the service snap.microk8s.daemon-containerd",
     wrong_paths=(_KUBELET_DIR,),
-    remedy=add_component("microk8s").before(f": {_PAGE}"),
+    remedy=add_component("microk8s").before(markup(t": {_PAGE}")),
 )
 _K0S = Distribution(
     name="k0s",
@@ -66,9 +67,9 @@ _K0S = Distribution(
     enable_nri=f"set disable = false in {_TABLE} of a new file /etc/k0s/containerd.d/nri.toml, without a version line; k0s "
     "then reloads containerd",
     wrong_paths=(_KUBELET_DIR,),
-    remedy=add_component("k0s").after("unless you have moved kubelet to /var/lib/kubelet, ").before(f": {_PAGE}"),
+    remedy=add_component("k0s").after("unless you have moved kubelet to /var/lib/kubelet, ").before(markup(t": {_PAGE}")),
 )
-_AKS = Distribution(name="AKS", enable_nri=f"use Ubuntu 24.04 for the node pool: {_PAGE}#notes")
+_AKS = Distribution(name="AKS", enable_nri=markup(t"use Ubuntu 24.04 for the node pool: {_PAGE}#notes"))
 _K3S, _RKE2 = (
     Distribution(
         name=name,

@@ -13,6 +13,7 @@ from functools import cached_property
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.pods.container_rules import PRIVILEGES_PAGE
+from vgpu_kubectl.markup import Command, Link, Markup, join, markup, pieces_of
 from vgpu_kubectl.model.installed.location import find_installation
 from vgpu_kubectl.model.installed.managers import HELM_RELEASE, find_gitops_tool
 from vgpu_kubectl.model.installed.workloads import is_ours, matches_selector, services_of
@@ -31,7 +32,7 @@ _CONFLICTING_SERVICE = {"extended-resource": "device-plugin"}
 _ALLOW_PRIVILEGES = Explanation(
     "set dra-plugin's --allow-privileged and webhook's --allow-privileged to true, which lets such containers bypass their "
     "limits, and works for a privileged one only on a node with one GPU",
-    f"for the Helm values, see {PRIVILEGES_PAGE}",
+    markup(t"for the Helm values, see {Link(PRIVILEGES_PAGE)}"),
 )
 
 
@@ -47,7 +48,10 @@ class RemedyAdapter:
 
     def adapt_message(self, message: str) -> str:
         """Adapts the remedies that a service has written into this text."""
-        return "".join("; ".join(map(str, self.adapt(piece).clauses)) for piece in parse_remedies(message))
+        return Markup(*(self._adapt_words(piece) if isinstance(piece, str) else piece for piece in pieces_of(message)))
+
+    def _adapt_words(self, words: str) -> str:
+        return Markup(*(join("; ", map(str, self.adapt(part).clauses)) for part in parse_remedies(words)))
 
     def _adapt_clause(self, clause: Clause) -> Part:
         if isinstance(clause, Quote):
@@ -91,7 +95,7 @@ def _obstacle(component: str, workloads: Sequence[Document]) -> str:
     for metadata in (
         workload["metadata"] for workload in workloads if workload["metadata"]["name"] == _DAEMON_SETS.get(component)
     ):
-        return f"check the node's pod of {metadata['name']} (`kubectl get pods -n {metadata['namespace']} -o wide`)"
+        return markup(t"check the node's pod of {metadata['name']} (`kubectl get pods -n {metadata['namespace']} -o wide`)")
     if (required := _REQUIRED_SERVICE.get(component)) and required not in services:
         return f"install {required} and then components/{component}, which requires it"
     if (conflicting := _CONFLICTING_SERVICE.get(component)) in services:
@@ -112,7 +116,7 @@ def _helm_upgrade(workloads: Sequence[Document], value: str = "") -> str:
             target = f"{release} CHART -n {metadata['namespace']}"
             upgrade = f"helm upgrade {target} --version {version} --reset-then-reuse-values"
             command = " ".join((upgrade, "--set", value)) if value else upgrade
-            return f"run `{command}` (CHART is the chart in your registry, or the file vgpu-{version}.tgz)"
+            return markup(t"run {Command(command)} (CHART is the chart in your registry, or the file vgpu-{version}.tgz)")
     return ""
 
 

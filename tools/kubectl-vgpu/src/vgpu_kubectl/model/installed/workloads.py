@@ -4,12 +4,13 @@ from dataclasses import dataclass
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
+from vgpu_kubectl.markup import markup
 
 SELECTOR = "app.kubernetes.io/part-of=vgpu-manager"
 PLUGINS = frozenset({"dra-plugin", "device-plugin"})  # without one of these containers, a node publishes no GPUs
 # The remedy for a missing object.
 LABEL = "manager.nvidia.com/vgpu"  # selects the GPU nodes, unless a site has replaced it
-OPEN_PORTS = "allow TCP 9401-9406 from the control plane to the GPU nodes: docs/use/doctor.md#ports"
+OPEN_PORTS = markup("allow TCP 9401-9406 from the control plane to the GPU nodes: docs/use/doctor.md#ports")
 _NAMES = ("vgpu-manager", "vgpu-device-plugin", "vgpu-library", "vgpu-mps", "vgpu-gpu-setup")
 
 

@@ -9,6 +9,7 @@ from enum import Enum
 from typing import NoReturn
 
 from vgpu_kube.pods.container_rules import ASK_FOR_PRIVILEGES
+from vgpu_kubectl.markup import markup
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,7 +19,7 @@ class It:
     predicate: str
 
     def __str__(self) -> str:
-        return f"it {self.predicate}"
+        return "it " + self.predicate
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +60,7 @@ class ComponentChange:
 class InstallationChange(Enum):
     """The other changes of the installation, each with the words that hold for any installation."""
 
-    REINSTALL = "apply the manifests of the release again, or run `helm upgrade` with the installed version"
+    REINSTALL = markup("apply the manifests of the release again, or run `helm upgrade` with the installed version")
     ALLOW_PRIVILEGES = ASK_FOR_PRIVILEGES
 
     def __str__(self) -> str:
@@ -75,7 +76,7 @@ class Remedy:
     rest: str = ""
 
     def __str__(self) -> str:
-        return f"{self.text}{self.change}{self.rest}"
+        return markup(t"{self.text}{self.change}{self.rest}")
 
 
 type Clause = str | It | Step | Because | Quote | Remedy
@@ -104,8 +105,10 @@ class Explanation:
         if isinstance(first, Quote):
             return Explanation(str(words).rstrip(), self)
         if not isinstance(first, str | It):
-            return Explanation(replace(first, text=f"{words}{first.text}"), *others)
-        return Explanation(It(f"{words.predicate}{first}") if isinstance(words, It) else f"{words}{first}", *others)
+            return Explanation(replace(first, text=markup(t"{words}{first.text}")), *others)
+        return Explanation(
+            It(markup(t"{words.predicate}{first}")) if isinstance(words, It) else markup(t"{words}{first}"), *others
+        )
 
     def before(self, words: str) -> Explanation:
         """Returns the explanation with these words, such as ": docs/use/why.md", at the end of its last clause."""

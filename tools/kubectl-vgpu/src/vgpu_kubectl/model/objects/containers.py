@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import Explanation, Part
 from vgpu_kubectl.model.messages.foreign import parse_message
 from vgpu_state import driver
@@ -14,7 +15,7 @@ from vgpu_state.objects import driver_faults
 # Source: containerd's CRI plugin and dockershim. The container's program has not run.
 START_FAILURES = ("StartError", "ContainerCannotRun")
 
-_HEALTH_PAGE = "docs/operate/gpu-health.md"
+_HEALTH_PAGE = markup("docs/operate/gpu-health.md")
 _NORMAL_WAITS = ("ContainerCreating", "PodInitializing")
 _SIGNAL_EXITS = (137, 143)  # SIGKILL and SIGTERM
 
@@ -110,13 +111,13 @@ def describe_failed_start(container: str, end: Document) -> Symptom:
 def advise_on_broken_gpu(pod: Document) -> Part:
     """Returns how the pod gets another GPU. Its containers restart on the same one, and a claim keeps it while it has a pod."""
     if fields.has_terminated(pod):
-        return f"a new pod gets another GPU: {_HEALTH_PAGE}"
+        return markup(t"a new pod gets another GPU: {_HEALTH_PAGE}")
     named = [entry["resourceClaimName"] for entry in pod["spec"].get("resourceClaims") or () if entry.get("resourceClaimName")]
     others = f" and all others that use the ResourceClaim {', '.join(named)}" if named else ""
     successor = "its replacement starts" if fields.controller(pod) else "then create it again, and it starts"
     return Explanation(
         f"if its program fails or hangs, delete the pod{others}, which stops all its containers",
-        f"{successor} when a healthy GPU has room: {_HEALTH_PAGE}",
+        markup(t"{successor} when a healthy GPU has room: {_HEALTH_PAGE}"),
     )
 
 
@@ -137,7 +138,7 @@ def _gpu_faults(status: Document) -> Iterator[tuple[str, str]]:
 
 
 def _explain_fault(pod: Document, health: str, message: str) -> Explanation:
-    doctor = f"ask an administrator to run `kubectl vgpu doctor {pod['spec'].get('nodeName')}`"
+    doctor = markup(t"ask an administrator to run `kubectl vgpu doctor {pod['spec'].get('nodeName')}`")
     if fault := driver_faults.find_in_message(message):
         return advise_on_driver(pod, fault).after("unavailable: ")
     if health == "Unknown":
@@ -150,5 +151,5 @@ def _explain_fault(pod: Document, health: str, message: str) -> Explanation:
 def _more_memory(pod: Document, spec: Document) -> Part:
     for owner, holder in (("its", spec), ("the pod's", pod["spec"])):
         if limit := fields.mapping(holder, "resources", "limits").get("memory"):
-            return f"raise {owner} limit `memory`, which is {limit}"
-    return Explanation("it has no limit `memory`, so its node ran out", "raise its request `memory`")
+            return markup(t"raise {owner} limit `memory`, which is {limit}")
+    return Explanation(markup("it has no limit `memory`, so its node ran out"), markup("raise its request `memory`"))

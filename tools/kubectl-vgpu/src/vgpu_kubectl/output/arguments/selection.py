@@ -3,6 +3,7 @@
 import argparse
 from collections.abc import Callable, Iterable
 
+from vgpu_kubectl.markup import join, markup
 from vgpu_kubectl.model.cluster import Cluster, DevicePluginNode, Gpu
 from vgpu_kubectl.model.source import GpuSource
 from vgpu_kubectl.output.arguments.references import NODE, POD, without_kind
@@ -37,7 +38,7 @@ def select(source: GpuSource, everything: Cluster, reference: str, namespace: st
     selected = _filter(used, lambda gpu: _matches(gpu, name), lambda row: row.node == name)
     if not _nodes(selected):
         known = ", ".join(sorted(nodes)[:_MAX_NAMED]) or "none"
-        raise NotFound(". ".join([f"no GPU or node {name} is visible to you; nodes with GPUs: {known}", *notes[:1]]))
+        raise NotFound(join(". ", [markup(t"no GPU or node {name} is visible to you; nodes with GPUs: {known}"), *notes[:1]]))
     return selected, notes
 
 

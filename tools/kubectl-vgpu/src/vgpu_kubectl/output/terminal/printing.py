@@ -13,6 +13,7 @@ from math import ceil
 from rich.console import Console, ConsoleOptions, Group, RenderableType
 from rich.segment import Segment, SegmentLines, Segments
 
+from vgpu_kubectl.markup import join
 from vgpu_kubectl.output.commands import wrap
 from vgpu_kubectl.output.links import with_urls
 
@@ -44,7 +45,7 @@ def print_all(console: Console, renderables: Iterable[RenderableType]) -> None:
     items: list[RenderableType] = []
     for is_text, run in groupby(renderables, key=lambda item: isinstance(item, str)):
         if is_text:  # rich is slow for each item, and a large cluster has thousands of sentences
-            items.append(_wrapped("\n".join(map(str, run)), width))
+            items.append(_wrapped(join("\n", map(str, run)), width))
         else:
             items += map(_Trimmed, run)
     console.print(*items, soft_wrap=not console.is_terminal, crop=False)
@@ -74,13 +75,14 @@ class Printer(Console):
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterator[Segment]:
         for segment in super().render(renderable, options):
-            yield segment if segment.control else Segment(printable(with_urls(segment.text)), segment.style)
+            yield segment if segment.control else Segment(printable(segment.text), segment.style)
 
 
 def _wrapped(item: RenderableType, width: int | None) -> RenderableType:
     if not isinstance(item, str):
         return item
-    lines = wrap(with_urls(item), width) if width else item.split("\n")
+    text = with_urls(item)
+    lines = wrap(text, width) if width else text.split("\n")
     return Segments([Segment("".join(f"{line.rstrip()}\n" for line in lines))])
 
 

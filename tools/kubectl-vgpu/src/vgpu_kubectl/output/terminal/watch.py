@@ -6,6 +6,7 @@ from typing import NoReturn
 
 from rich.console import Console, RenderableType
 
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.output.terminal.answer import CommandResult
 from vgpu_kubectl.output.terminal.printing import print_all, print_screen
 from vgpu_kubectl.transport.errors import ApiFailed
@@ -28,6 +29,6 @@ def watch(refresh: Callable[[], CommandResult], console: Console) -> NoReturn:
                 shown = list(refresh().shown)
                 fault = []
             except ApiFailed as failure:
-                fault = [f"{failure}. The data below may be stale."]
+                fault = [markup(t"{failure}. The data below may be stale.")]
             show(console, [*fault, *shown])
             time.sleep(max(_REST_S, _REST_FACTOR * (time.monotonic() - began)))

@@ -6,6 +6,7 @@ from contextlib import closing
 from http.client import HTTPException
 from pathlib import Path, PurePosixPath
 
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.cluster import Cluster
 from vgpu_kubectl.model.pod_parts import with_use
 from vgpu_kubectl.model.source import Budgets, HolderUsage, PodDescription
@@ -38,7 +39,7 @@ class NodeSource:
         claims, faults = read_claims(self._manager_dir)
         use, dra = self._query_monitor(), self._query_dra_plugin()
         if isinstance(use, NodeUsage):
-            self._notes = [*(f"{sentence}." for sentence in use.unknown), *faults]
+            self._notes = [*(markup(t"{sentence}.") for sentence in use.unknown), *faults]
             advertised = {gpu.uuid: gpu.advertised_devices for gpu in use.gpus}
             gpus = gpus_of(use)
             return with_unavailable(with_holders(gpus, cluster_of(claims, gpus)), dra, advertised)

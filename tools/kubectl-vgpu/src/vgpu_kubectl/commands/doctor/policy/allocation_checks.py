@@ -10,12 +10,13 @@ from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.commands.doctor.finding import Finding, Severity, join_names
 from vgpu_kubectl.commands.doctor.policy.cluster_checks import is_old
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model import usability
 from vgpu_kubectl.model.events import written_at
 from vgpu_kubectl.model.objects.conditions import changed_at
 from vgpu_kubectl.model.snapshot import full_name
 
-_WHY = "`kubectl vgpu why POD -n NAMESPACE`"
+_WHY = markup("`kubectl vgpu why POD -n NAMESPACE`")
 _RELEASE = "kube-controller-manager releases them, so check that it is running"
 
 
@@ -28,9 +29,13 @@ class _Cause(Enum):
     LOST = (Severity.WRONG, "their GPUs are lost", usability.REPLACE_GPU)
     NO_POD = (Severity.WRONG, "their pods no longer exist", _RELEASE)
     FINISHED = (Severity.WRONG, "their pods have finished", _RELEASE)
-    TERMINATING = (Severity.WRONG, "their pods are stuck in Terminating", f"{_WHY} shows what a pod waits for")
+    TERMINATING = (Severity.WRONG, "their pods are stuck in Terminating", markup(t"{_WHY} shows what a pod waits for"))
     UNREFERENCED = (Severity.WRONG, "no container references them", usability.REFERENCE)
-    NOT_RUNNING = (Severity.NOTE, "none of their containers is running", f"see {_WHY}, or delete the pod to release the GPU")
+    NOT_RUNNING = (
+        Severity.NOTE,
+        "none of their containers is running",
+        markup(t"see {_WHY}, or delete the pod to release the GPU"),
+    )
 
 
 class UnusableClaimFinder:

@@ -19,6 +19,7 @@ from vgpu_kube.documents import Document
 from vgpu_kube.scheduling.nodes import has_startup_taint, untolerated
 from vgpu_kubectl.commands.doctor.finding import Finding, join_names, note, wrong
 from vgpu_kubectl.commands.doctor.policy.node_checks import services_by_node
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.events import last_seen, written_at
 from vgpu_kubectl.model.installed.workloads import Installation, option_of, services_of
 from vgpu_kubectl.model.messages.explanation import REINSTALL, Explanation, Part, add_component
@@ -30,13 +31,13 @@ TAINT_KEPT_REASON = "VgpuStartupTaintKept"
 POLICY = "vgpu-manager-startup-taint"
 NO_POLICY = wrong(f"the admission policy {POLICY} is missing, so dra-plugin's token can change any Node", REINSTALL)
 
-_PAGE = "docs/operate/autoscaling.md"
+_PAGE = markup("docs/operate/autoscaling.md")
 _GCE_LABEL, _GCE_EXEMPTION = "cloud.google.com/gke-accelerator", "cloud.google.com/gke-gpu-dra-driver"
 _AZURE_LABEL = "kubernetes.azure.com/accelerator"
 _GKE_POOL = "cloud.google.com/gke-nodepool"
-_FIXED_POOL = (
-    "an equal minimum and maximum; keep it at three nodes or below 45 % of the cluster, above which unready nodes stop all "
-    f"scaling: {_PAGE}#gke-and-aks"
+_FIXED_POOL = markup(
+    t"an equal minimum and maximum; keep it at three nodes or below 45 % of the cluster, above which unready nodes stop all "
+    t"scaling: {_PAGE}#gke-and-aks"
 )
 _SCALE_SET_NODE = re.compile(r"(aks-.+-vmss)\w{6}")
 _GPU_LABELS = (
@@ -86,7 +87,7 @@ def check_labels(nodes: Iterable[Document], *, has_autoscaler: bool, status: str
             f"remove them while they are in use{effect.more}: {join_names(sorted(names))}"
         )
         if not has_autoscaler:
-            yield note(message, f"if you use Cluster Autoscaler, {effect.remedy}")
+            yield note(message, markup(t"if you use Cluster Autoscaler, {effect.remedy}"))
         else:
             yield (wrong if effect.is_avoidable else note)(message, effect.remedy)
 
@@ -97,7 +98,7 @@ def check_plain_pods(classes: Iterable[Document]) -> Iterator[Finding]:
         yield note(
             "Cluster Autoscaler reserves no GPU for a pod that gets nvidia.com/gpu through DRA, so it adds nodes for such "
             "pods one at a time, and does not consolidate them",
-            f"where that matters, request the GPUs with a claim: {_PAGE}#plain-pods",
+            markup(t"where that matters, request the GPUs with a claim: {_PAGE}#plain-pods"),
         )
 
 
@@ -119,9 +120,11 @@ def check_node_claims(claims: Iterable[Document], nodes: Collection[str]) -> Ite
                 add_component("karpenter")
                 .after("so that new NodeClaims do not wait, ")
                 .before(", and put the driver's node labels into the NodePool's template"),
-                "then delete the stuck ones, which drains their nodes: "
-                f"`kubectl delete nodeclaims {' '.join(sorted(stuck))} {DELETE_TIMEOUT}`",
-                f"see {_PAGE}#karpenter",
+                markup(
+                    t"then delete the stuck ones, which drains their nodes: "
+                    t"`kubectl delete nodeclaims {' '.join(sorted(stuck))} {DELETE_TIMEOUT}`"
+                ),
+                markup(t"see {_PAGE}#karpenter"),
             ),
         )
 
@@ -150,13 +153,13 @@ def check_startup_taints(
         if common_fault:
             stuck[common_fault].append(name)
         elif name in reported:
-            stuck[reported[name], f"see {_PAGE}#the-taint-stays"].append(name)
+            stuck[reported[name], markup(t"see {_PAGE}#the-taint-stays")].append(name)
         elif _age(node["metadata"].get("creationTimestamp"), now) < _STARTUP:
             starting.append(name)
         elif "dra-plugin" in services.get(name, ()):
             stuck["dra-plugin has reported no reason", "check that it runs, and read its log"].append(name)
         else:
-            advice = f"check the node's labels, and that the NVIDIA driver's pods tolerate the taint: {_PAGE}#tolerations"
+            advice = markup(t"check the node's labels, and that the NVIDIA driver's pods tolerate the taint: {_PAGE}#tolerations")
             stuck["dra-plugin has no pod there", advice].append(name)
     if starting:
         yield note(
@@ -169,14 +172,14 @@ def check_startup_taints(
 def _effect_of_label(node: Document, label: str, status: str) -> _LabelEffect:
     stops_all = "; one of them outside an autoscaled pool stops all scaling, also of CPU pools"
     if label == _GCE_LABEL and _GKE_POOL in fields.labels(node):
-        remedy = f"GKE keeps that label, so give their pool {_FIXED_POOL}"
+        remedy = markup(t"GKE keeps that label, so give their pool {_FIXED_POOL}")
         return _LabelEffect("; it cannot grow their pool beyond one node", remedy, is_avoidable=False)
     if label == _AZURE_LABEL:
-        remedy = f"AKS reserves that label, so enable autoscaling for their pool, with {_FIXED_POOL}"
+        remedy = markup(t"AKS reserves that label, so enable autoscaling for their pool, with {_FIXED_POOL}")
         scale_set = _SCALE_SET_NODE.fullmatch(node["metadata"]["name"])  # the status lists the autoscaled ones
         return _LabelEffect(stops_all, remedy, is_avoidable=bool(scale_set and scale_set[1] not in status))
     change = f"add the label {_GCE_EXEMPTION}=true to" if label == _GCE_LABEL else "remove that label from"
-    return _LabelEffect(stops_all, f"{change} the nodes and their node pool: {_PAGE}#the-gpu-label", is_avoidable=True)
+    return _LabelEffect(stops_all, markup(t"{change} the nodes and their node pool: {_PAGE}#the-gpu-label"), is_avoidable=True)
 
 
 def _fault_of_installation(installation: Installation) -> tuple[str, Part] | None:
@@ -187,7 +190,7 @@ def _fault_of_installation(installation: Installation) -> tuple[str, Part] | Non
     needed = (daemon_set for daemon_set in installation.daemon_sets or () if "monitor" not in services_of(daemon_set))
     names = [daemon_set["metadata"]["name"] for daemon_set in needed if untolerated(taint, _tolerations(daemon_set))]
     return (
-        (f"these DaemonSets do not tolerate it: {join_names(names)}", f"add the toleration: {_PAGE}#tolerations")
+        (f"these DaemonSets do not tolerate it: {join_names(names)}", markup(t"add the toleration: {_PAGE}#tolerations"))
         if names
         else None
     )

@@ -12,6 +12,7 @@ from vgpu_kube.extension import target_of_claim
 from vgpu_kube.pods import quota_keys
 from vgpu_kube.scheduling import defects
 from vgpu_kubectl.commands.doctor.finding import Finding, good, join_names, note, wrong
+from vgpu_kubectl.markup import Link, markup
 from vgpu_kubectl.model.documents import has_hotplug_device
 from vgpu_kubectl.model.messages.explanation import REINSTALL, add_component
 from vgpu_state import driver
@@ -40,7 +41,7 @@ def check_release(version: str) -> Finding:
         return note(
             f"Kubernetes is {version}; its scheduler can keep a claim with a constraint Pending although GPUs are free, and "
             "ignores DeviceTaintRules; topology preferences are disabled",
-            f"{defects.LEAK_REMEDY}: {defects.PAGE}",
+            markup(t"{defects.LEAK_REMEDY}: {Link(defects.PAGE)}"),
         )
     if release >= OLDEST and defects.SchedulerDefect.CRASHES in defects.defects_of(release):
         return note(
@@ -48,14 +49,14 @@ def check_release(version: str) -> Finding:
             "for several shares crashes its scheduler",
             add_component("webhook")
             .after(f"{sharing}upgrade Kubernetes, or ")
-            .before(f", which rejects such requests: {defects.PAGE}"),
+            .before(markup(t", which rejects such requests: {Link(defects.PAGE)}")),
         )
     if release >= FULL_SUPPORT:
         return good(f"Kubernetes is {version}")
     if release >= OLDEST:
         return note(
             f"Kubernetes is {version}; some features require 1.36.2",
-            f"{sharing}see docs/reference/compatibility.md, and upgrade if you can",
+            markup(t"{sharing}see docs/reference/compatibility.md, and upgrade if you can"),
         )
     return wrong(f"Kubernetes is {version}; shares of GPUs need 1.34 or newer", "upgrade it, or install only device-plugin")
 
@@ -131,7 +132,7 @@ def check_quotas_without_shares(quotas: Iterable[tuple[str, str]], namespaces: I
     if names := [f"{namespace}/{name}" for namespace, name in quotas if namespace in unlimited]:
         yield note(
             f"these ResourceQuotas cannot count shares, so their namespaces get none: {join_names(names)}",
-            f"give each namespace a budget with the label {MEMORY_LABEL}: docs/operate/budgets.md",
+            markup(t"give each namespace a budget with the label {MEMORY_LABEL}: docs/operate/budgets.md"),
         )
 
 
@@ -146,7 +147,9 @@ def check_sharing(slices: Iterable[Document]) -> Iterator[Finding]:
     if first and not any(device.get("allowMultipleAllocations") for device in chain([first], shares)):
         yield wrong(
             "this cluster cannot share a device, so each share takes a whole GPU",
-            "upgrade to Kubernetes 1.36, or enable the feature gate DRAConsumableCapacity: docs/reference/compatibility.md",
+            markup(
+                "upgrade to Kubernetes 1.36, or enable the feature gate DRAConsumableCapacity: docs/reference/compatibility.md"
+            ),
         )
 
 
@@ -167,8 +170,10 @@ def check_claims(claims: Iterable[Document], *, now: datetime) -> Iterator[Findi
     if stuck:
         yield wrong(
             f"these claims were deleted, and still hold a GPU: {join_names(stuck)}",
-            "`kubectl vgpu top pods -A` lists their pods, which must terminate first; if one is stuck in Terminating, "
-            "`kubectl vgpu why POD -n NAMESPACE` shows what it waits for",
+            markup(
+                "`kubectl vgpu top pods -A` lists their pods, which must terminate first; if one is stuck in Terminating, "
+                "`kubectl vgpu why POD -n NAMESPACE` shows what it waits for"
+            ),
         )
     if unused:
         yield wrong(
@@ -180,7 +185,7 @@ def check_claims(claims: Iterable[Document], *, now: datetime) -> Iterator[Findi
 
 def _pending_shrinks(names: list[str]) -> Iterator[Finding]:
     if names:
-        advice = "run `kubectl vgpu why POD -n NAMESPACE` on their companion pods to see what they wait for"
+        advice = markup("run `kubectl vgpu why POD -n NAMESPACE` on their companion pods to see what they wait for")
         yield note(f"these extensions were deleted, and still hold their share: {join_names(names)}", advice)
 
 

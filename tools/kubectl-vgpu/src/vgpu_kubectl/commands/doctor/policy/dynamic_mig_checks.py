@@ -5,11 +5,12 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from vgpu_kubectl.commands.doctor.finding import Finding, good, join_names, wrong
 from vgpu_kubectl.installation.taints import advice_for
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.cluster import Gpu
 from vgpu_kubectl.model.documents import HELD
 from vgpu_kubectl.model.messages.explanation import Explanation, Part, add_component
 
-_PAGE = "docs/operate/mig.md"
+_PAGE = markup("docs/operate/mig.md")
 _GPU_SETUP = "gpu-setup"
 _ADD_GPU_SETUP = add_component("gpu-setup")
 # The cause and the remedy, by the label `reason` of vgpu_dra_dynamic_mig_unavailable.
@@ -19,9 +20,9 @@ _OBSTACLES: dict[str, tuple[str, Part]] = {
         "use Kubernetes 1.36.2 or newer, with the feature gates DRAPartitionableDevices and DRADeviceTaints",
     ),
     "mig-manager": ("MIG Manager owns the instances", "set the node label nvidia.com/mig.config to all-enabled"),
-    "mig-mode": ("no GPU is in MIG mode", "drain the node, run `nvidia-smi -mig 1`, and uncordon it"),
+    "mig-mode": ("no GPU is in MIG mode", markup("drain the node, run `nvidia-smi -mig 1`, and uncordon it")),
     _GPU_SETUP: ("gpu-setup reports none", _ADD_GPU_SETUP),
-    "profiles": ("migProfiles lists a profile that the GPUs do not have", "`nvidia-smi mig -lgip` lists their profiles"),
+    "profiles": ("migProfiles lists a profile that the GPUs do not have", markup("`nvidia-smi mig -lgip` lists their profiles")),
 }
 
 
@@ -42,7 +43,7 @@ def check_nodes(gpus: Sequence[Gpu], services: Mapping[str, Collection[str]], ob
         nodes = sorted(node for node, obstacle in obstacles.items() if obstacle == reason)
         yield wrong(
             f"dynamic MIG is enabled on {join_names(nodes)}, but placements are missing: {cause}",
-            Explanation(remedy).before(f": {_PAGE}"),
+            Explanation(remedy).before(markup(t": {_PAGE}")),
         )
     if nodes := sorted((dynamic & services.keys()).difference(unserved, obstacles)):
         yield good(f"MIG placements are published on {join_names(nodes)}")

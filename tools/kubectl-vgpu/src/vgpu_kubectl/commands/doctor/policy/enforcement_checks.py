@@ -8,6 +8,7 @@ from vgpu_kubectl.commands.doctor.finding import Finding, good, join_names, note
 from vgpu_kubectl.commands.doctor.policy.neighbors import foreign_state
 from vgpu_kubectl.installation import unpublished
 from vgpu_kubectl.installation.samples import Sample, parse_samples, true_labels
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_gib
 from vgpu_kubectl.model.messages.explanation import add_component
 from vgpu_state.container_abi import Library
@@ -32,9 +33,9 @@ _HOST_REQUIREMENTS = {
     "driver_615": "NVIDIA driver 615 or later",
     "gpu_region": "a GPU in dmem.capacity (open kernel modules, no MIG)",
 }
-_KERNEL_PAGE = "docs/operate/driver-memory-limits.md"
-_LIBRARY_PAGE = "docs/operate/enforcement-library.md"
-_ENABLE = add_component("driver-memory-limits").before(f": {_KERNEL_PAGE}")
+_KERNEL_PAGE = markup("docs/operate/driver-memory-limits.md")
+_LIBRARY_PAGE = markup("docs/operate/enforcement-library.md")
+_ENABLE = add_component("driver-memory-limits").before(markup(t": {_KERNEL_PAGE}"))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -138,7 +139,7 @@ def _check_kernel(missing: frozenset[str], nodes: str) -> Iterator[Finding]:
             missing_on_host - _HOST_REQUIREMENTS.keys()
         )
         message = f"the kernel cannot enforce GPU memory limits on {nodes}; missing: {', '.join(needed)}"
-        yield note(message, f"this feature is optional and experimental: {_KERNEL_PAGE}")
+        yield note(message, markup(t"this feature is optional and experimental: {_KERNEL_PAGE}"))
     elif _GATE in missing:
         yield note(f"the kernel could enforce GPU memory limits on {nodes}, but this experimental feature is disabled", _ENABLE)
     # With cgroup v1, the mount is a read-only tmpfs regardless of the manifests.
@@ -151,7 +152,7 @@ def _check_builds(reports: Mapping[str, NodeReport]) -> Iterator[Finding]:
     builds = {build: nodes for build, nodes in _grouped(reports, lambda report: report.build).items() if build}
     listed = "; ".join(f"{build} on {join_names(nodes)}" for build, nodes in builds.items())
     if len(builds) > 1:
-        advice = f"finish the rollout of dra-plugin, and pin any librarySet.image by digest: {_LIBRARY_PAGE}"
+        advice = markup(t"finish the rollout of dra-plugin, and pin any librarySet.image by digest: {_LIBRARY_PAGE}")
         yield note(f"nodes run {len(builds)} different builds of the enforcement library: {listed}", advice)
     elif builds:
         yield good(f"the enforcement library is {listed}")
@@ -169,9 +170,9 @@ def _check_overruns(reports: Mapping[str, NodeReport]) -> Iterator[Finding]:
     )
     more = f"\n- and {len(overruns) - _MAX_OVERRUNS} more" if len(overruns) > _MAX_OVERRUNS else ""
     largest = overruns[0][1]
-    advice = (
-        f"resize or stop them; `kubectl vgpu why {largest.pod} -n {largest.namespace}` prints the size that fits: "
-        "docs/operate/overruns.md"
+    advice = markup(
+        t"resize or stop them; `kubectl vgpu why {largest.pod} -n {largest.namespace}` prints the size that fits: "
+        t"docs/operate/overruns.md"
     )
     yield wrong(f"containers exceed their GPU memory limit, so other pods on their GPUs can run out:{listed}{more}", advice)
 

@@ -7,9 +7,10 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.advice.risks import DELETION
 from vgpu_kubectl.commands.doctor.finding import Finding, join_names, wrong
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model import usability
 
-_PAGE = "docs/operate/security.md#claims-of-running-pods"
+_PAGE = markup("docs/operate/security.md#claims-of-running-pods")
 
 
 class _User(NamedTuple):
@@ -65,10 +66,14 @@ class LostClaimFinder:
         ]
         if lost:
             yield wrong(
-                "these running pods have lost a ResourceClaim, so the scheduler, budgets and `kubectl vgpu top` do not count its "
-                f"devices: {join_names(sorted(lost))}",
-                f"delete these pods, because other pods can be allocated the same GPUs and then cannot start; risk: "
-                f"{DELETION}; see {_PAGE}",
+                markup(
+                    t"these running pods have lost a ResourceClaim, so the scheduler, budgets and `kubectl vgpu top` do not "
+                    t"count its devices: {join_names(sorted(lost))}"
+                ),
+                markup(
+                    t"delete these pods, because other pods can be allocated the same GPUs and then cannot start; risk: "
+                    t"{DELETION}; see {_PAGE}"
+                ),
             )
 
 

@@ -8,6 +8,7 @@ from vgpu_kube.documents import Document
 from vgpu_kubectl.advice.risks import SECOND_STACK
 from vgpu_kubectl.commands.doctor.finding import Finding, good, join_names, note, wrong
 from vgpu_kubectl.installation.taints import advice_for
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.cluster import DevicePluginNode, Gpu
 from vgpu_kubectl.model.documents import HELD, NodeResources
 from vgpu_kubectl.model.events import NO_MODULE, explain_known_messages, last_seen
@@ -50,8 +51,8 @@ def report_unselected(selectors: Sequence[str], node: str, *, namespace: str) ->
     selector = f"the node selector {label}" if label else "the affinity and tolerations of the DaemonSets"
     message = f"node {node} does not match {selector}" if node else f"no node matches {selector}"
     labels = next(iter(selectors), "").replace(",", " ")
-    advice = f"{SECOND_STACK}: `kubectl label node {node or 'NODE'} {labels}`, for each GPU node"
-    describe = f"see `kubectl describe daemonset -n {namespace}`"
+    advice = markup(t"{SECOND_STACK}: `kubectl label node {node or 'NODE'} {labels}`, for each GPU node")
+    describe = markup(t"see `kubectl describe daemonset -n {namespace}`")
     return wrong(f"{message}, so vgpu-manager serves no GPUs there", advice if label else describe)
 
 
@@ -63,7 +64,7 @@ def check_services(
     if bare:
         yield wrong(
             f"these GPU nodes have no vgpu-manager pod, so GPU pods cannot start there: {join_names(bare)}",
-            f"see `kubectl describe daemonset -n {namespace}`",
+            markup(t"see `kubectl describe daemonset -n {namespace}`"),
         )
     else:
         outside = f"; other GPU nodes have a device plugin ({others})" if others else ""
@@ -93,7 +94,7 @@ def check_readiness(faults: Mapping[tuple[str, str], str]) -> Iterator[Finding]:
     for (node, service), fault in sorted(faults.items()):
         nodes[service, fault].append(node)
     for (service, fault), where in nodes.items():
-        general = "follow the message, or look it up in docs/operate/troubleshooting.md"
+        general = markup("follow the message, or look it up in docs/operate/troubleshooting.md")
         advice = NO_MODULE if NO_MODULE in explain_known_messages([fault]) else general
         yield wrong(f"{service} on {join_names(where)} is not ready: {fault}", advice)
 
@@ -105,12 +106,12 @@ def check_resources(nodes: NodeResources, *, published: Collection[str]) -> Iter
     """
     if silent := sorted(node for node, resources in nodes.items() if not resources and node not in published):
         message = f"device-plugin advertises no GPU on {join_names(silent)}, so no GPU pod is scheduled there"
-        yield wrong(message, "check its log, its configuration and VGPU_DEVICE_PLUGIN_GPUS: docs/use/device-plugin.md")
+        yield wrong(message, markup("check its log, its configuration and VGPU_DEVICE_PLUGIN_GPUS: docs/use/device-plugin.md"))
     rows = [(node, name, devices) for node, resources in sorted(nodes.items()) for name, devices in resources.items()]
     if unhealthy := [
         f"{devices.unhealthy} of {sum(devices)} {name} on {node}" for node, name, devices in rows if devices.unhealthy
     ]:
-        advice = "device-plugin's log has the reason; for a failed GPU see docs/operate/gpu-health.md"
+        advice = markup("device-plugin's log has the reason; for a failed GPU see docs/operate/gpu-health.md")
         yield wrong(f"these devices are unhealthy, and get no new pods: {join_names(unhealthy)}", advice)
     elif rows:
         yield good(f"all devices of device-plugin are healthy ({sum(devices.healthy for _, _, devices in rows)})")
@@ -123,7 +124,7 @@ def check_gpus(gpus: Collection[Gpu], serving: Iterable[str], stopped: Iterable[
     """
     silent = sorted(set(serving) - {gpu.node for gpu in gpus})
     if silent:
-        advice = "check the dra-plugin log on that node; `kubectl get resourceslices` shows what is published"
+        advice = markup("check the dra-plugin log on that node; `kubectl get resourceslices` shows what is published")
         yield wrong(f"dra-plugin publishes no GPU on {join_names(silent)}", advice)
     tainted: defaultdict[str, list[str]] = defaultdict(list)
     explained = {(plugin.node, plugin.resource) for plugin in stopped}
@@ -157,7 +158,9 @@ def check_default_runtime(pods: Iterable[Document], serving: Mapping[str, Collec
         yield note(
             f"NVIDIA's runtime is the default runtime on {join_names(sorted(nodes))}, so a pod whose image sets "
             "NVIDIA_VISIBLE_DEVICES=all, as CUDA images do, gets all GPUs there without a claim and without limits",
-            "have the runtime ignore that variable in unprivileged containers: docs/operate/security.md#gpus-without-a-claim",
+            markup(
+                "have the runtime ignore that variable in unprivileged containers: docs/operate/security.md#gpus-without-a-claim"
+            ),
         )
 
 

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling.defects import parse_release
 from vgpu_kubectl.commands.doctor.finding import Finding, note
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.events import NO_ROOM, scheduling_condition
 from vgpu_kubectl.model.objects.claim_usage import read_published
 
@@ -12,7 +13,7 @@ from vgpu_kubectl.model.objects.claim_usage import read_published
 _WARNING_LOAD = 50_000
 _WINDOW_S = 60
 _UNAFFECTED_SINCE = (1, 38, 0)  # SchedulerPreQueueingHints is enabled by default
-_ADVICE = (
+_ADVICE = markup(
     "enable the scheduler's feature gate SchedulerPreQueueingHints, hold waiting pods in a queue such as Kueue, lower "
     "dra-plugin's --usage-writes-per-minute, or set dra-plugin's --publish-usage to false: docs/operate/large-clusters.md"
 )

@@ -13,6 +13,7 @@ from vgpu_kube.pods.placeholders import is_placeholder
 from vgpu_kube.scheduling.capacity import read_amounts
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.commands.doctor.finding import Finding, join_names, note, wrong
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.documents import is_whole_gpu
 from vgpu_kubectl.model.events import scheduling_condition
 from vgpu_kubectl.model.installed import converters
@@ -25,12 +26,16 @@ from vgpu_state import driver
 _GPU_DOMAINS = ("nvidia.com/", f"{driver.NAME}/")
 _INSUFFICIENT = re.compile(r"Insufficient ([\w./-]*\w)")
 _RECREATE = f"then recreate the pods, in a namespace without the label {driver.OPT_OUT_LABEL}=off"
-_SHARES_ONLY = (
-    f"the pool serves only shares, so add {short_form.MEMORY} to their limits, or add a node with NVIDIA's device plugin; the "
-    "pool can also replace that plugin: docs/operate/setup.md"
+_SHARES_ONLY = markup(
+    t"the pool serves only shares, so add {short_form.MEMORY} to their limits, or add a node with NVIDIA's device plugin; the "
+    t"pool can also replace that plugin: docs/operate/setup.md"
 )
-_USE_TEMPLATE = "request the GPUs of such jobs with a ResourceClaimTemplate: docs/use/recipes.md#tools-that-read-the-pod-template"
-_AVOID_VOLCANO = "use default-scheduler for pods that get their GPUs from this driver: docs/reference/compatibility.md#tools"
+_USE_TEMPLATE = markup(
+    "request the GPUs of such jobs with a ResourceClaimTemplate: docs/use/recipes.md#tools-that-read-the-pod-template"
+)
+_AVOID_VOLCANO = markup(
+    "use default-scheduler for pods that get their GPUs from this driver: docs/reference/compatibility.md#tools"
+)
 # Source: Kueue, IsExplicitlyRequestingTAS in pkg/workload. The other fields of a topologyRequest request no placement.
 _TOPOLOGY_FIELDS = frozenset(
     [
@@ -86,7 +91,9 @@ def check_pods(
             advice = _SHARES_ONLY if resource == short_form.GPU and _lacks_whole_gpus(slices) else _remedy(resource, served_by)
             yield wrong(f"nothing serves {resource}, so these pods stay Pending: {names}", advice)
         elif served_by[resource] == "gpu-manager" and _lacks_whole_gpus(slices):
-            advice = f"for a share, add {short_form.MEMORY} to their limits; or change deviceKind: docs/operate/node-pools.md"
+            advice = markup(
+                t"for a share, add {short_form.MEMORY} to their limits; or change deviceKind: docs/operate/node-pools.md"
+            )
             yield wrong(f"no whole GPU is published, so these pods with {resource} stay Pending: {names}", advice)
 
 
@@ -184,9 +191,9 @@ def _remedy(resource: str, served: Collection[str | None]) -> Part:
     if not plugin_resources.NAME.fullmatch(resource):
         return f"check the name: the short form has {short_form.MEMORY}, {short_form.CORES} and {short_form.COUNT}"
     if resource.endswith(".shared"):
-        return add_component("device-plugin").before(", with replicas: docs/use/device-plugin.md")
+        return add_component("device-plugin").before(markup(", with replicas: docs/use/device-plugin.md"))
     if short_form.GPU in served:
-        return "correct the MIG profile, or add a DeviceClass for it: docs/operate/mig.md#request-a-device"
+        return markup("correct the MIG profile, or add a DeviceClass for it: docs/operate/mig.md#request-a-device")
     advice = add_component("extended-resource").after("on Kubernetes 1.36 or newer, ")
     return Explanation(advice, "" if resource == short_form.GPU else "device-plugin serves it only with the migStrategy mixed")
 

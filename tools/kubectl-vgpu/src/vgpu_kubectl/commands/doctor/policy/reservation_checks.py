@@ -7,24 +7,25 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.commands.doctor.finding import Finding, join_names, wrong
 from vgpu_kubectl.commands.doctor.policy.cluster_checks import is_old
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model import finished_pods
 from vgpu_kubectl.model.events import STALE_ALLOCATION, last_seen, written_at
 
 STILL_IN_USE = "VgpuClaimStillInUse"
 _FINALIZER = "resource.kubernetes.io/delete-protection"
-_END_THE_PROCESS = (
+_END_THE_PROCESS = markup(
     "other pods that are allocated this capacity cannot start; wait for the pod's grace period, or kill the process on the node: "
     "docs/operate/failure-modes.md#containers-that-outlive-their-pod"
 )
-_DELETE_THE_POD = (
+_DELETE_THE_POD = markup(
     "delete that pod, wait a minute, and create it again; until then its containers cannot start, or they run on a GPU that "
     "the scheduler counts as free: "
     "docs/operate/failure-modes.md#stale-allocations"
 )
 ADVICE_BY_REASON = {STILL_IN_USE: _END_THE_PROCESS, STALE_ALLOCATION: _DELETE_THE_POD}
-_RESTORE_THE_FINALIZER = (
-    f"""run `kubectl patch resourceclaim CLAIM -n NAMESPACE -p '{{"metadata":{{"finalizers":["{_FINALIZER}"]}}}}'`; """
-    "`kubectl replace` removes the finalizer, so use `kubectl apply`"
+_RESTORE_THE_FINALIZER = markup(
+    t"""run `kubectl patch resourceclaim CLAIM -n NAMESPACE -p '{{"metadata":{{"finalizers":["{_FINALIZER}"]}}}}'`; """
+    t"`kubectl replace` removes the finalizer, so use `kubectl apply`"
 )
 
 

@@ -10,10 +10,11 @@ from vgpu_kube.extension import target_of_claim
 from vgpu_kube.pods.resource_claims import ENTRY_ANNOTATION, EXTENDED_RESOURCE_ANNOTATION
 from vgpu_kubectl.commands.doctor.finding import Finding, join_names, note, wrong
 from vgpu_kubectl.commands.doctor.policy.cluster_checks import is_old
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.output.commands import DELETE_TIMEOUT
 from vgpu_state import driver
 
-_PAGE = "docs/operate/backup.md"
+_PAGE = markup("docs/operate/backup.md")
 _GENERATED = (ENTRY_ANNOTATION, EXTENDED_RESOURCE_ANNOTATION)
 
 
@@ -60,7 +61,9 @@ class OrphanFinder:
             yield note(
                 "these generated claims have no owner, and no pod uses them, but they count against ResourceQuotas: "
                 + join_names([f"{namespace}/{name}" for name in sorted(names)]),
-                f"run `kubectl delete -n {namespace} resourceclaims {' '.join(sorted(names))} {DELETE_TIMEOUT}`; see {_PAGE}",
+                markup(
+                    t"run `kubectl delete -n {namespace} resourceclaims {' '.join(sorted(names))} {DELETE_TIMEOUT}`; see {_PAGE}"
+                ),
             )
 
 
@@ -70,9 +73,9 @@ def check_missing_nodes(nodes: Collection[str]) -> Iterator[Finding]:
         selector = f"spec.driver={driver.NAME},spec.nodeName={names[0]}"
         yield wrong(
             f"these nodes do not exist, but their ResourceSlices still publish GPUs: {join_names(names)}",
-            f"run `kubectl delete resourceslices --field-selector {selector}`"
+            markup(t"run `kubectl delete resourceslices --field-selector {selector}`")
             + (", and the same for the other nodes" if names[1:] else "")
-            + f"; see {_PAGE}",
+            + markup(t"; see {_PAGE}"),
         )
 
 
@@ -90,5 +93,5 @@ def _stale_extensions(namespace: str, stale: Collection[_Extension]) -> Finding:
     return report(
         "these extensions are for pods that have terminated or no longer exist: "
         + join_names([f"{namespace}/{extension.name}" for extension in stale]),
-        f"run `kubectl delete -n {namespace} --ignore-not-found {' '.join(objects)} {DELETE_TIMEOUT}`; see {_PAGE}",
+        markup(t"run `kubectl delete -n {namespace} --ignore-not-found {' '.join(objects)} {DELETE_TIMEOUT}`; see {_PAGE}"),
     )

@@ -13,12 +13,13 @@ from vgpu_kube.scheduling.schedulers import is_kube_scheduler
 from vgpu_kubectl.commands.doctor.finding import Finding, join_names, note
 from vgpu_kubectl.commands.doctor.policy.cluster_checks import DEVICE_CLASSES, FULL_SUPPORT, OLDEST
 from vgpu_kubectl.explain.unscheduled.unknowns import scheduler_of
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.snapshot import full_name
 from vgpu_state import driver
 
 _CLASSES = (*DEVICE_CLASSES, driver.HOTPLUG_CLASS, driver.ADMIN_CLASS, *NVIDIA_CLASSES)
 _HANDLES_COUNTERS = (1, 36, 3)
-_PAGE = "docs/use/doctor.md#second-schedulers"
+_PAGE = markup("docs/use/doctor.md#second-schedulers")
 _KUBE_SCHEDULER = re.compile(r"(?:^|/)kube-scheduler(?:-\w+)?(?::(?P<tag>[^/]*))?$")
 # The Kubernetes releases that Volcano 1.15.1 and 1.16.0-alpha.1 are built on.
 _VOLCANO_RELEASES = {
@@ -86,7 +87,9 @@ def check_schedulers(schedulers: Sequence[Scheduler], pods: Mapping[str, list[st
     """Reports the schedulers that are not known to be recent enough. `version` is the API server's."""
     needed = _needed_release(parse_release(version) or FULL_SUPPORT)
     shown = ".".join(map(str, needed))
-    advice = f"use default-scheduler for pods with GPU claims, or a scheduler built on Kubernetes {shown} or later: {_PAGE}"
+    advice = markup(
+        t"use default-scheduler for pods with GPU claims, or a scheduler built on Kubernetes {shown} or later: {_PAGE}"
+    )
     for scheduler in schedulers:
         if scheduler.release is None or scheduler.release < needed:
             users = sorted(pod for name, pod_names in pods.items() if scheduler.serves(name) for pod in pod_names)
@@ -95,7 +98,7 @@ def check_schedulers(schedulers: Sequence[Scheduler], pods: Mapping[str, list[st
     for name, users in sorted(pods.items()):
         if not any(scheduler.serves(name) for scheduler in schedulers):
             message = f"the scheduler {name} {_risk(None)}; these pods with GPU claims use it: {join_names(sorted(users))}"
-            yield note(message, f"unless it is a profile of the cluster's own scheduler, {advice}")
+            yield note(message, markup(t"unless it is a profile of the cluster's own scheduler, {advice}"))
 
 
 def _read_scheduler(deployment: Document, container: Document) -> Scheduler | None:

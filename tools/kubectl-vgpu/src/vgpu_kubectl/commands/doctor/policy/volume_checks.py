@@ -7,24 +7,27 @@ from collections.abc import Iterable, Iterator, Mapping
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.commands.doctor.finding import Finding, join_names, wrong
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.events import current_events
 from vgpu_kubectl.model.installed.distributions import OTHER, Distribution
 from vgpu_kubectl.model.messages.explanation import Explanation, Part, add_component
 
 _FAILURE = re.compile(r'MountVolume\.SetUp failed for volume "([^"]+)" : (.*)')
-_PAGE = "docs/operate/distributions.md"
-_KUBELET = f"use your distribution's overlay, or set kubeletDir to kubelet's --root-dir: {_PAGE}"
-_ICD = f"if /etc is read-only, create that directory in the node's image, or remove the volume as components/talos does: {_PAGE}"
+_PAGE = markup("docs/operate/distributions.md")
+_KUBELET = markup(t"use your distribution's overlay, or set kubeletDir to kubelet's --root-dir: {_PAGE}")
+_ICD = markup(
+    t"if /etc is read-only, create that directory in the node's image, or remove the volume as components/talos does: {_PAGE}"
+)
 _ADVICE: dict[str, Part] = {
     "kubelet-plugin": _KUBELET,
     "kubelet-registration": _KUBELET,
     "kubelet-pod-resources": _KUBELET,
-    "manager": f"choose a writable directory with managerDir: {_PAGE}",
+    "manager": markup(t"choose a writable directory with managerDir: {_PAGE}"),
     "driver-opencl": _ICD,
     "driver-vulkan": _ICD,
     "nri": add_component("without-nri")
     .after("as a last resort, with weaker checks, ")
-    .before(": docs/operate/runtimes.md#nodes-without-nri"),
+    .before(markup(": docs/operate/runtimes.md#nodes-without-nri")),
 }
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.commands.doctor.finding import Finding, good, join_names, note, wrong
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.installed.managers import find_manager
 from vgpu_kubectl.model.messages.explanation import REINSTALL, Part
 from vgpu_state import driver
@@ -43,7 +44,9 @@ _TERMS = {"In": "{} in ({})", "NotIn": "{} notin ({})", "Exists": "{}", "DoesNot
 _UNVALIDATED = "claims and pods are not validated"
 _SHORT_FORM_REJECTED = f"pods with {driver.NAME}/memory are rejected"
 _DIFFER = f"differ from {_CLAIMS} in secret path, Service or caBundle"
-_UNREACHABLE = "check the caBundle, the webhook's log, and that the control plane can reach its pods: docs/operate/webhook.md"
+_UNREACHABLE = markup(
+    "check the caBundle, the webhook's log, and that the control plane can reach its pods: docs/operate/webhook.md"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -113,8 +116,10 @@ def check_packing(packing: Document | None, claims_entry: Document) -> Iterator[
         yield wrong(
             f"the entries {join_names(differing)} of the MutatingWebhookConfiguration {PACKING_CONFIGURATION} {_DIFFER}, "
             "so pods are not packed, or claims get no topology preferences",
-            "check the webhook's log, that its ClusterRole permits updating this configuration, and with cert-manager, that the "
-            "configuration has the annotation: docs/operate/webhook.md",
+            markup(
+                "check the webhook's log, that its ClusterRole permits updating this configuration, and with cert-manager, "
+                "that the configuration has the annotation: docs/operate/webhook.md"
+            ),
         )
 
 
@@ -129,8 +134,10 @@ def check_short_form(configuration: Document | None, claims_entry: Document) -> 
     elif differing := _differing(configuration.get("webhooks") or (), claims_entry):
         yield wrong(
             f"the entries {join_names(differing)} of {subject} {_DIFFER}, so {_SHORT_FORM_REJECTED}",
-            "check the webhook's log, that it has the ClusterRole vgpu-webhook-short-form, and with cert-manager, that the "
-            "configuration has the annotation: docs/operate/webhook.md",
+            markup(
+                "check the webhook's log, that it has the ClusterRole vgpu-webhook-short-form, and with cert-manager, "
+                "that the configuration has the annotation: docs/operate/webhook.md"
+            ),
         )
 
 
@@ -173,7 +180,9 @@ def _backend_fault(webhook: Webhook) -> tuple[str, Part] | None:
         for endpoint in endpoint_slice.get("endpoints") or ()
     ]
     if not any((endpoint.get("conditions") or {}).get("ready", True) for endpoint in endpoints):
-        return f"the Service {NAME} has no ready endpoint", f"check its selector and port: `kubectl describe service/{where}`"
+        return f"the Service {NAME} has no ready endpoint", markup(
+            t"check its selector and port: `kubectl describe service/{where}`"
+        )
     return None
 
 
@@ -182,9 +191,11 @@ def _deployment_fault(deployment: Document, namespace: str) -> tuple[str, str] |
     if deployment["spec"].get("replicas") == 0:
         manager = find_manager(deployment)
         risk = f"use the number of replicas that {manager} sets, because another is undone or makes its next update fail: "
-        return "the webhook is scaled to 0", f"{risk if manager else ''}run `kubectl scale deployment/{where} --replicas=2`"
+        return "the webhook is scaled to 0", markup(
+            t"{risk if manager else ''}run `kubectl scale deployment/{where} --replicas=2`"
+        )
     if not fields.status(deployment).get("readyReplicas"):
-        return "no webhook pod is ready", f"see `kubectl describe deployment/{where}`"
+        return "no webhook pod is ready", markup(t"see `kubectl describe deployment/{where}`")
     return None
 
 

@@ -7,6 +7,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling.nodes import obstacle
 from vgpu_kubectl.commands.doctor.finding import Finding, note, wrong
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.events import container_symptoms
 from vgpu_kubectl.model.installed.workloads import LABEL, PLUGINS, Installation, services_of
 from vgpu_kubectl.model.objects.conditions import find_condition
@@ -32,17 +33,17 @@ def check_daemon_sets(installation: Installation) -> Iterator[Finding]:
         name, status = daemon_set["metadata"]["name"], daemon_set.get("status") or {}
         desired, current = status.get("desiredNumberScheduled", 0), status.get("currentNumberScheduled", 0)
         effect = _effect(daemon_set)
-        describe = f"`kubectl describe daemonset/{name} -n {installation.namespace}`"
+        describe = markup(t"`kubectl describe daemonset/{name} -n {installation.namespace}`")
         if not desired:
             selector = format_selector(daemon_set["spec"]["template"]["spec"].get("nodeSelector") or {}) or "none"
-            advice = f"compare its node selector ({selector}), affinity and tolerations with the GPU nodes: {describe}"
+            advice = markup(t"compare its node selector ({selector}), affinity and tolerations with the GPU nodes: {describe}")
             # Where MPS is configured without its daemons, device-plugin is not ready.
             yield (note if "mps" in services_of(daemon_set) else wrong)(
                 f"the DaemonSet {name} matches no node, so {effect}", advice
             )
         elif current < desired:
             message = f"the DaemonSet {name} has no pod on {desired - current} of its {desired} nodes, so {effect} there"
-            yield wrong(message, f"see its Events: {describe}")
+            yield wrong(message, markup(t"see its Events: {describe}"))
 
 
 def check_node(installation: Installation, node: Document) -> Iterator[Finding]:
@@ -52,7 +53,7 @@ def check_node(installation: Installation, node: Document) -> Iterator[Finding]:
     for daemon_set in installation.daemon_sets or ():
         if running.isdisjoint(services_of(daemon_set)) and obstacle(daemon_set["spec"]["template"], schedulable) is None:
             name = daemon_set["metadata"]["name"]
-            advice = f"see its Events: `kubectl describe daemonset/{name} -n {installation.namespace}`"
+            advice = markup(t"see its Events: `kubectl describe daemonset/{name} -n {installation.namespace}`")
             yield wrong(f"the DaemonSet {name} has no pod on {node['metadata']['name']}, so {_effect(daemon_set)} there", advice)
 
 
@@ -69,9 +70,11 @@ def check_drain(pods: Iterable[Document], budget: Document) -> Iterator[Finding]
         yield wrong(
             f"a drain of {nodes[0]} cannot finish, because the PodDisruptionBudget {metadata['name']} protects the webhook's "
             "last pod, and no other node runs a replica",
-            "add or uncordon a node; on a cluster of one node, set the Helm value webhook.replicas=1, or with kustomize run "
-            f"`kubectl delete poddisruptionbudget/{metadata['name']} -n {metadata['namespace']}`; new shares are rejected "
-            "until the webhook is back",
+            markup(
+                t"add or uncordon a node; on a cluster of one node, set the Helm value webhook.replicas=1, or with kustomize run "
+                t"`kubectl delete poddisruptionbudget/{metadata['name']} -n {metadata['namespace']}`; new shares are rejected "
+                t"until the webhook is back"
+            ),
         )
 
 

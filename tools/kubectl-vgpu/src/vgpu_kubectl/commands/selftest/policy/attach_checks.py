@@ -5,9 +5,10 @@ from collections.abc import Iterator
 from vgpu_kubectl.commands.selftest.policy import cuda_checks
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, mib, passed
 from vgpu_kubectl.commands.selftest.policy.verdicts.remedies import with_last_output
+from vgpu_kubectl.markup import markup
 from vgpu_state.files.selftest_log import ProbeStep, StepResult, decode_results
 
-_DISABLE = (
+_DISABLE = markup(
     "attach does not work with this driver; remove components/gpu-hotplug (Helm: components.gpu-hotplug=false): "
     "docs/reference/flags.md#feature-gates"
 )
@@ -31,7 +32,7 @@ def validate_attached(log: str, limit_bytes: int) -> Iterator[Check]:
     if visible.result == "fail":
         return
     if failure := next((check for check in cuda_checks.validate_log(log, limit_bytes) if check.result == "fail"), None):
-        yield failed("attach-limit", f"{failure.name}: {failure.message}", failure.remedy)
+        yield failed("attach-limit", markup(t"{failure.name}: {failure.message}"), failure.remedy)
     else:
         yield passed("attach-limit", f"two processes allocated memory on the attached GPU, limited to {mib(limit_bytes)}")
 

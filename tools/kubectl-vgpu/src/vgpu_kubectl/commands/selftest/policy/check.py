@@ -1,12 +1,15 @@
 """One line of the self-test's output."""
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
+from vgpu_kubectl.markup import Markup, join, markup, pieces_of
 from vgpu_kubectl.output.commands import wrap
 
 _MIN_COLUMNS = 30
+_SPACES = re.compile(r"\s+")
 _NAMES = ("pod", "cuda", "memory-shown", "below-limit", "above-limit", "second-process", "monitor")
 
 
@@ -50,14 +53,15 @@ def format_checks(checks: Sequence[Check], columns: int | None = None) -> Iterat
     for check in checks:
         yield format_check(check, name_width=name_width, columns=columns)
     for remedy in dict.fromkeys(check.remedy for check in checks if check.remedy):
-        yield f"→ {remedy}"
+        yield markup(t"→ {remedy}")
 
 
 def format_check(check: Check, *, name_width: int, columns: int | None) -> str:
     """Returns the check on one line. In a terminal, a long message continues in its own column."""
-    start, message = f"{check.result.upper()}  {check.name:{name_width}}  ", " ".join(check.message.split())
+    start = f"{check.result.upper()}  {check.name:{name_width}}  "
+    message = Markup(*(_SPACES.sub(" ", piece) if isinstance(piece, str) else piece for piece in pieces_of(check.message)))
     lines = wrap(message, max(columns - len(start), _MIN_COLUMNS)) if columns else [message]
-    return start + f"\n{' ' * len(start)}".join(lines)
+    return start + join(f"\n{' ' * len(start)}", lines)
 
 
 def mib(amount_bytes: int) -> str:

@@ -15,6 +15,7 @@ from vgpu_kube.quantity import parse_quantity
 from vgpu_kubectl.advice.room import borrowed_bytes, read_room, with_usage
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, mib
 from vgpu_kubectl.commands.selftest.policy.pod_check import FULL
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.cluster import Gpu, read_cluster
 from vgpu_kubectl.model.documents import GpuLocation, PublishedGpu, gpu_number, read_slices
 from vgpu_state import driver
@@ -98,7 +99,7 @@ def _if_complete(use: NodeUsage | str) -> NodeUsage | str:
         return use
     parts = (part for container in use.containers for part in container.parts)
     if use.unknown or any(part.memory_max_bytes and part.memory_used_bytes is None for part in parts):
-        return f"the monitor of {use.node} does not know the usage of each borrower; see `kubectl vgpu doctor`"
+        return markup(t"the monitor of {use.node} does not know the usage of each borrower; see `kubectl vgpu doctor`")
     return use
 
 

@@ -4,10 +4,13 @@ from collections.abc import Iterable, Mapping
 
 from vgpu_kube.documents import Document
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, mib, passed
+from vgpu_kubectl.markup import markup
 from vgpu_state.files.selftest_log import ProbeStep, StepResult
 from vgpu_state.usage import NodeUsage
 
-REMEDY = "check the log of the node's vgpu-monitor pod, and that the API server can reach port 9405: docs/operate/monitoring.md"
+REMEDY = markup(
+    "check the log of the node's vgpu-monitor pod, and that the API server can reach port 9405: docs/operate/monitoring.md"
+)
 _TOLERANCE_BYTES = 32 << 20
 _PROCESSES = 2
 

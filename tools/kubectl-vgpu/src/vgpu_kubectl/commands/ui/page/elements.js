@@ -15,10 +15,11 @@ export function write(target, text) {
 
 const written = new WeakMap();
 
-/** Writes a message whose commands are in backticks, and returns the target. */
-export function writeMessage(target, text) {
+/** Writes a message, and returns the target. A message is a text, or an array in which text and code alternate. */
+export function writeMessage(target, message) {
+  const text = JSON.stringify(message);
   if (written.get(target) !== text) {
-    const parts = text.split(/`([^`]+)`/);
+    const parts = [message].flat();
     target.replaceChildren(...parts.map((part, index) => (index % 2 ? element('code', {}, part) : part)));
     written.set(target, text);
   }
@@ -27,7 +28,7 @@ export function writeMessage(target, text) {
 
 /** Gives a list one item for each message. */
 export function listMessages(list, messages) {
-  arrange(list, messages, { key: (message) => message, make: () => element('li'), fill: writeMessage });
+  arrange(list, messages, { key: JSON.stringify, make: () => element('li'), fill: writeMessage });
 }
 
 /** Sets an attribute where it differs. */

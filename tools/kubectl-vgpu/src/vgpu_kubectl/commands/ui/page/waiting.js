@@ -34,5 +34,5 @@ function makePod({ pod }) {
 function fillPod(item, { reasons }) {
   writeMessage(item.querySelector('span'), reasons[0] ?? '');
   listMessages(item.querySelector('ul'), reasons);
-  item.querySelectorAll('li').forEach((line, index) => line.classList.toggle('sentence', ORDINARY_WORD.test(reasons[index])));
+  item.querySelectorAll('li').forEach((line, index) => line.classList.toggle('sentence', ORDINARY_WORD.test([reasons[index]].flat()[0])));
 }

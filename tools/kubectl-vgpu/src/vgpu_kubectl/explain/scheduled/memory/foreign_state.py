@@ -6,6 +6,7 @@ from datetime import datetime
 from vgpu_kubectl.explain.reasons import Reason
 from vgpu_kubectl.explain.scheduled.memory.overruns import Container
 from vgpu_kubectl.installation.foreign_pods import read_pod_names
+from vgpu_kubectl.markup import Link, markup
 from vgpu_kubectl.model.amounts import format_gib
 from vgpu_kubectl.model.messages.explanation import Explanation, Part
 from vgpu_state.objects.foreign_state import MEMORY, PAGE, ForeignState, describe_effect, describe_pods
@@ -45,7 +46,10 @@ def _describe(container: Container, state: ForeignState) -> str:
 
 
 def _advise(container: Container, state: ForeignState) -> Part:
-    ask = f"ask the cluster's operator, for whom `kubectl vgpu doctor {container.pod['spec']['nodeName']}` has the remedy: {PAGE}"
+    ask = markup(
+        t"ask the cluster's operator, for whom `kubectl vgpu doctor {container.pod['spec']['nodeName']}` has the remedy: "
+        t"{Link(PAGE)}"
+    )
     if any((now.gpu_uuid, now.kind) == (state.gpu_uuid, state.kind) for now in _at(container, container.now)):
         return ask
-    return Explanation("that is no longer reported, so restart the program with the same share", f"if it recurs, {ask}")
+    return Explanation("that is no longer reported, so restart the program with the same share", markup(t"if it recurs, {ask}"))

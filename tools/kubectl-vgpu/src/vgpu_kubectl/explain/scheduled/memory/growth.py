@@ -15,6 +15,7 @@ from vgpu_kubectl.advice.facts import Facts
 from vgpu_kubectl.advice.keeping import plan_keeping, totals_to_keep
 from vgpu_kubectl.explain.scheduled.memory.shares import ContainerShare
 from vgpu_kubectl.extensions.target import Share, Target
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.messages.explanation import Explanation, Part, Step
 from vgpu_kubectl.model.services import read_uses
@@ -51,7 +52,7 @@ def explain_growth(  # noqa: PLR0913
     yield Explanation(lead, *clauses, Step("resize it, which restarts nothing, and changes nothing if it fails", commands))
     if replicas.controller:
         yield Explanation(
-            "the new size ends with the pod", f"`resize` then prints the edit of {replicas.controller} that keeps it"
+            "the new size ends with the pod", markup(t"`resize` then prints the edit of {replicas.controller} that keeps it")
         )
 
 

@@ -28,6 +28,7 @@ from vgpu_kubectl.explain.scheduled.memory.overruns import (
     read_history,
 )
 from vgpu_kubectl.explain.scheduled.memory.shares import ContainerShare
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model import sizes
 from vgpu_kubectl.model.amounts import format_gib, format_quantity
 from vgpu_kubectl.model.messages.explanation import Explanation, Part
@@ -145,8 +146,10 @@ def _explain_size(container: Container, error: OutOfMemory, share: ContainerShar
         yield (
             Explanation(
                 "the share has room for that allocation: restart the program if the share has grown since",
-                "otherwise the GPU is oversubscribed, another pod briefly exceeded its limit, or the program limits itself: "
-                "docs/use/right-size.md#cuda-out-of-memory",
+                markup(
+                    "otherwise the GPU is oversubscribed, another pod briefly exceeded its limit, or the program limits itself: "
+                    "docs/use/right-size.md#cuda-out-of-memory"
+                ),
             )
         )
         yield from explain_outgrown_manifest(container.api, container.pod, container.name)
@@ -155,7 +158,9 @@ def _explain_size(container: Container, error: OutOfMemory, share: ContainerShar
         yield (
             Explanation(
                 "its GPU is oversubscribed, so an allocation can fail below the share",
-                "a larger share may not help, and the peak omits managed memory: docs/use/limits.md#oversubscribed-memory",
+                markup(
+                    "a larger share may not help, and the peak omits managed memory: docs/use/limits.md#oversubscribed-memory"
+                ),
             )
         )
         return

@@ -9,13 +9,14 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from vgpu_kube.documents import Document
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_gib, format_quantity
 from vgpu_kubectl.model.events import last_seen, node_clock_offset
 from vgpu_state.objects import foreign_state, overruns
 from vgpu_state.objects.foreign_state import ForeignState, ForeignStateEnded
 from vgpu_state.objects.overruns import NeighborOverrun, Overrun, OverrunEnded
 
-PAGE = "docs/operate/overruns.md"
+PAGE = markup("docs/operate/overruns.md")
 REASONS = (
     overruns.REASON_OVERRUN,
     overruns.REASON_NEIGHBOR,
@@ -129,9 +130,9 @@ def on_gpus(found: Iterable[NeighborOverrun], gpu_uuids: Collection[str]) -> Nei
 def summarize(history: OverrunHistory, now: datetime) -> list[str]:
     """Returns a sentence for each current overrun on the pod's GPUs. `now` is the API server's time."""
     return [
-        f"Overrun: container {overrun.container or '?'} uses {describe_usage(overrun)}. See {PAGE}"
+        markup(t"Overrun: container {overrun.container or '?'} uses {describe_usage(overrun)}. See {PAGE}")
         if isinstance(overrun, Overrun)
-        else f"Overrun: other pods use {describe_excess(overrun)}, so this pod can run out of GPU memory. See {PAGE}"
+        else markup(t"Overrun: other pods use {describe_excess(overrun)}, so this pod can run out of GPU memory. See {PAGE}")
         for overrun in history.at(history.on_node_clock(now))
     ]
 

@@ -12,6 +12,7 @@ from vgpu_kubectl.explain.scheduled.memory.cuda_errors import OutOfMemory
 from vgpu_kubectl.explain.scheduled.memory.growth import explain_growth
 from vgpu_kubectl.explain.scheduled.memory.overrun_events import PAGE, OverrunHistory, describe_excess, describe_usage, on_gpus
 from vgpu_kubectl.explain.scheduled.memory.shares import ContainerShare, find_share
+from vgpu_kubectl.markup import Link, markup
 from vgpu_kubectl.model import sizes
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.messages.explanation import Explanation, Part
@@ -22,7 +23,7 @@ from vgpu_state.objects.overruns import NeighborOverrun, Overrun
 from vgpu_state.units import MIB
 from vgpu_state.usage import DeviceUsage
 
-_ASK = f"ask the cluster's operator, to whom `kubectl vgpu doctor` names them: {PAGE}"
+_ASK = markup(t"ask the cluster's operator, to whom `kubectl vgpu doctor` names them: {Link(PAGE)}")
 _ROUNDING_BYTES = 6 * MIB  # PyTorch prints GiB with two decimals
 
 
@@ -150,7 +151,9 @@ def explain_victim(container: Container, error: OutOfMemory, happened: str) -> l
         return [cause, Explanation("a larger share does not help against that", _ASK)]
     return [
         cause,
-        Explanation("that overrun is no longer reported, so restart the program with the same share", f"if it recurs, {_ASK}"),
+        Explanation(
+            "that overrun is no longer reported, so restart the program with the same share", markup(t"if it recurs, {_ASK}")
+        ),
     ]
 
 
@@ -172,13 +175,15 @@ def _explain_size(container: Container, overrun: Overrun) -> Iterator[Part]:
         yield (
             Explanation(
                 f"{format_quantity(size)} fits that usage, but the room on the GPUs was not checked",
-                f"request it, or reduce the usage: {PAGE}",
+                markup(t"request it, or reduce the usage: {Link(PAGE)}"),
             )
         )
     elif share.limit_bytes >= overrun.used_bytes:
         yield (
-            f"its share of {format_quantity(share.limit_bytes)} covers that usage, so it has grown since, or the GPU is "
-            f"oversubscribed and only {format_quantity(overrun.limit_bytes)} may be on it: {PAGE}"
+            markup(
+                t"its share of {format_quantity(share.limit_bytes)} covers that usage, so it has grown since, or the GPU is "
+                t"oversubscribed and only {format_quantity(overrun.limit_bytes)} may be on it: {Link(PAGE)}"
+            )
         )
     else:
         lead = f"{format_quantity(size)} fits that usage"

@@ -4,12 +4,13 @@ from collections.abc import Iterator
 
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_kubectl.explain.unscheduled.placement import Placement
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import Explanation, Part
 from vgpu_kubectl.model.snapshot import Node
 from vgpu_kubectl.output.lists import listed
 from vgpu_state import driver
 
-_ENABLE = "set dra-plugin's --admin-device: docs/reference/device-attributes.md#the-admin-device"
+_ENABLE = markup("set dra-plugin's --admin-device: docs/reference/device-attributes.md#the-admin-device")
 
 
 def explain_unpublished(asked: RequestedDevices, placement: Placement) -> list[Part]:
@@ -18,7 +19,7 @@ def explain_unpublished(asked: RequestedDevices, placement: Placement) -> list[P
         return []
     names = [node.name for node in placement.eligible]
     where = f"is not published on {listed(names)}" if names else "no node publishes"
-    return [Explanation(f"{asked.who} needs the device {driver.ADMIN_DEVICE}, which {where}", _ENABLE)]
+    return [Explanation(markup(t"{asked.who} needs the device {driver.ADMIN_DEVICE}, which {where}"), _ENABLE)]
 
 
 def explain_busy(placement: Placement) -> Iterator[Explanation]:
@@ -37,7 +38,7 @@ def explain_busy(placement: Placement) -> Iterator[Explanation]:
             yield Explanation(
                 f"{request.asked.who} has adminAccess, but the scheduler does not allocate it a GPU that is in use",
                 f"use the device class {driver.ADMIN_CLASS}, which gives access to all GPUs of a node",
-                f"its device is not published on {listed(without)}, so {_ENABLE}" if without else "",
+                markup(t"its device is not published on {listed(without)}, so {_ENABLE}") if without else "",
             )
 
 

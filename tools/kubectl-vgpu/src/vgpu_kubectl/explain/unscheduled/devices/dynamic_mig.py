@@ -16,6 +16,7 @@ from vgpu_kube.scheduling.nodes import untolerated
 from vgpu_kubectl.explain.reasons import Cause, Reason, about
 from vgpu_kubectl.explain.unscheduled.placement import Placement, allocations_on
 from vgpu_kubectl.explain.unscheduled.preemption import explain_tainted
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.documents import format_taint
 from vgpu_kubectl.model.messages.explanation import Explanation, Part
@@ -24,7 +25,7 @@ from vgpu_kubectl.model.snapshot import Node, shown_place
 from vgpu_kubectl.output.lists import listed, listed_as_clauses
 from vgpu_state import driver
 
-PAGE = "docs/operate/mig.md"
+PAGE = markup("docs/operate/mig.md")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -138,7 +139,7 @@ def _explain_taints(wanted: Iterable[tuple[Request, PoolDevice]]) -> Iterator[Re
 def _explain_static(nodes: Iterable[Node], ranges: Collection[range]) -> Iterator[Explanation]:
     """Names the static instances on these memory slices. Without ranges, any may be why no matching placement is published."""
     instances = [
-        f"{gpu.place}: {_shown(instance, frozenset())}"
+        markup(t"{gpu.place}: {_shown(instance, frozenset())}")
         for node in nodes
         for gpu in _gpus(node)
         for instance in gpu.instances
@@ -148,7 +149,7 @@ def _explain_static(nodes: Iterable[Node], ranges: Collection[range]) -> Iterato
         yield (
             Explanation(
                 f"instances that vgpu-manager did not create block the placements that overlap them ({listed(instances, '; ')})",
-                f"only an administrator can destroy them: {PAGE}",
+                markup(t"only an administrator can destroy them: {PAGE}"),
             )
         )
 
@@ -198,7 +199,7 @@ def _shown_sizes(sizes: Mapping[str, int]) -> str:
 
 def _shown(instance: PoolDevice, holders: frozenset[str]) -> str:
     owners = f" ({listed(sorted(holders))})" if holders else ""
-    return f"{_profile(instance)} at {format_slices(_slices(instance))}{owners}"
+    return markup(t"{_profile(instance)} at {format_slices(_slices(instance))}{owners}")
 
 
 def _overlaps(device: PoolDevice, ranges: Iterable[range]) -> bool:

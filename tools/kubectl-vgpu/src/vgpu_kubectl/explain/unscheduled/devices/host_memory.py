@@ -10,6 +10,7 @@ from vgpu_kube.scheduling.claims import Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kubectl.explain.reasons import Cause, Reason
 from vgpu_kubectl.explain.unscheduled.placement import NO_HOLDERS, Placement, free_shares
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.snapshot import shown_place
 from vgpu_kubectl.output.lists import listed
@@ -29,7 +30,7 @@ def explain_host_memory(placement: Placement) -> Iterator[Reason]:
         amounts |= {shown_place(device): device.known.held_back_mib * MIB for device in find_too_busy(request, node.devices)}
     if places := [f"{place}: {format_quantity(amount)}" for place, amount in amounts.items()]:
         fact = f"memory is held back for processes outside pods, such as a desktop ({listed(places, '; ')})"
-        yield Reason(Cause.HOST_MEMORY, fact, "it returns a while after they have freed it: docs/operate/overruns.md")
+        yield Reason(Cause.HOST_MEMORY, fact, markup("it returns a while after they have freed it: docs/operate/overruns.md"))
 
 
 def find_too_busy(request: Request, devices: Iterable[PoolDevice]) -> list[PoolDevice]:

@@ -9,6 +9,7 @@ from vgpu_kube.scheduling.claims import DeviceUse
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kubectl.explain.reasons import Cause, Reason
 from vgpu_kubectl.explain.unscheduled.placement import Placement, allocations_on
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.snapshot import AllocatedClaim, Node
 from vgpu_kubectl.output.lists import listed
 from vgpu_state import driver
@@ -29,7 +30,7 @@ def explain_spreading(placement: Placement) -> Iterator[Reason]:
                 yield Reason(
                     Cause.SPREADING,
                     f"it would fit on {node.name} if the shares of {listed(sorted(moved))} had not spread to further GPUs",
-                    f"annotate their pod templates with `{spreading.GPU_POLICY}: none`, and recreate the pods",
+                    markup(t"annotate their pod templates with `{spreading.GPU_POLICY}: none`, and recreate the pods"),
                     "for all new shares, set the Helm value webhook.gpuPolicy=none",
                 )
                 return

@@ -8,10 +8,11 @@ from collections.abc import Sequence
 
 from vgpu_kubectl.explain.unscheduled.gangs.partial import Holders, PartialWorkload
 from vgpu_kubectl.explain.unscheduled.tenant.limits import BUDGET
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import Explanation, Part, Step
 from vgpu_kubectl.output.lists import listed
 
-_QUEUE = "Kueue starts a workload only as a whole: docs/operate/queues.md"
+_QUEUE = markup("Kueue starts a workload only as a whole: docs/operate/queues.md")
 _SUSPEND = ("--type=merge", "-p", '{"spec":{"suspend":true}}')
 
 
@@ -27,7 +28,9 @@ def explain_deadlock(gangs: Sequence[PartialWorkload]) -> Explanation:
 def explain_stuck(gang: PartialWorkload, services: Sequence[str]) -> Explanation:
     """Names the only workload that lacks pods, while nothing else can end."""
     beside = f" beside pods that never end ({listed(services)})" if services else ""
-    return Explanation(f"{_count(gang)}, and the others do not fit{beside}", "if its pods need each other, it can never finish")
+    return Explanation(
+        markup(t"{_count(gang)}, and the others do not fit{beside}"), "if its pods need each other, it can never finish"
+    )
 
 
 def explain_stuck_rival(gang: PartialWorkload, services: Sequence[str]) -> Explanation:

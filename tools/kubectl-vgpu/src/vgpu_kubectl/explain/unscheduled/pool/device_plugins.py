@@ -12,12 +12,13 @@ from vgpu_kubectl.explain.reasons import Cause, Reason
 from vgpu_kubectl.explain.unscheduled.placement import Placement
 from vgpu_kubectl.explain.unscheduled.tenant import remedies
 from vgpu_kubectl.explain.unscheduled.tenant.view import NamespaceView, short_forms
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.snapshot import Snapshot
 from vgpu_kubectl.output.lists import listed
 from vgpu_state import driver
 
-_STEER = "give it a node affinity that excludes the pool: docs/operate/budgets.md#beside-a-device-plugin"
+_STEER = markup("give it a node affinity that excludes the pool: docs/operate/budgets.md#beside-a-device-plugin")
 
 
 def explain_unbudgeted_nodes(pod: Document, snapshot: Snapshot) -> list[Reason]:
@@ -25,7 +26,11 @@ def explain_unbudgeted_nodes(pod: Document, snapshot: Snapshot) -> list[Reason]:
     if claim_names(pod) or WHOLE_GPU_RESOURCE not in pod_requests(pod):
         return []
     if "nodes" in snapshot.hidden:
-        return [Reason(Cause.OBSTACLE_REMEDY, "a budget omits the GPUs of a device plugin", f"if other nodes have one, {_STEER}")]
+        return [
+            Reason(
+                Cause.OBSTACLE_REMEDY, "a budget omits the GPUs of a device plugin", markup(t"if other nodes have one, {_STEER}")
+            )
+        ]
     placement, free = Placement(pod, (), snapshot), []
     with suppress(Undecided):
         free = [node.name for node in placement.eligible if node.allocatable.get(WHOLE_GPU_RESOURCE) and placement.fits(node)]

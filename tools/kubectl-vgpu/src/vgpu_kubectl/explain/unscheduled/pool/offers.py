@@ -12,6 +12,7 @@ from vgpu_kubectl.advice.room import count_fitting_pods
 from vgpu_kubectl.explain.unscheduled.placement import NO_HOLDERS, Names, Placement, free_shares
 from vgpu_kubectl.explain.unscheduled.tenant import remedies, taints
 from vgpu_kubectl.explain.unscheduled.tenant.view import NamespaceView, plain_gpu_containers
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.model.messages.explanation import Explanation, Part
 from vgpu_kubectl.model.sizes import Size
@@ -20,8 +21,8 @@ from vgpu_state import driver
 from vgpu_state.units import GIB, MIB
 
 _EXAMPLES = (8 * GIB, 4 * GIB, 2 * GIB, GIB)
-_MEASURING = "docs/use/right-size.md#pods-outside-the-pool"
-_PAGE = "docs/use/claims.md#short-form"
+_MEASURING = markup("docs/use/right-size.md#pods-outside-the-pool")
+_PAGE = markup("docs/use/claims.md#short-form")
 
 
 def explain_share(placement: Placement, view: NamespaceView | None) -> Iterator[Part]:
@@ -77,10 +78,10 @@ class _ShareOffers:
             return ""
         fact = f"in the pool, each {GPU} is a whole GPU and not a time slice"
         if 0 < max(map(len, self._pool.values()), default=0) < self._placement.resources[GPU]:
-            return Explanation(fact, f"if it needs part of one GPU, request 1 and add `{MEMORY}` to its limits: {_PAGE}")
+            return Explanation(fact, markup(t"if it needs part of one GPU, request 1 and add `{MEMORY}` to its limits: {_PAGE}"))
         if self._largest(frozenset(pod.name for node in self._pool for pod in node.pods if pod.has_extended_claim)):
             return Explanation(
-                fact, f"to share GPUs, add `{MEMORY}` to the limits of this pod and of those that hold them: {_PAGE}"
+                fact, markup(t"to share GPUs, add `{MEMORY}` to the limits of this pod and of those that hold them: {_PAGE}")
             )
         return ""
 
@@ -122,8 +123,8 @@ class _ShareOffers:
     def _change(self, memory_bytes: int) -> Explanation:
         if self._floor_bytes is None:
             return Explanation(
-                f"add `{MEMORY}` to the limits of container {self._container}",
-                f"the usage of its running replicas is not fully measured, so find their size first: {_MEASURING}",
+                markup(t"add `{MEMORY}` to the limits of container {self._container}"),
+                markup(t"the usage of its running replicas is not fully measured, so find their size first: {_MEASURING}"),
             )
         return remedies.share(self._pod, self._container, self._view, memory_bytes=memory_bytes)
 

@@ -11,6 +11,7 @@ from vgpu_kube.pods.legacy_names import HAMI, VGPU_MANAGER, ResourceNames
 from vgpu_kube.pods.short_form import CORES, COUNT, MEMORY, PERCENT
 from vgpu_kube.scheduling.schedulers import is_kube_scheduler
 from vgpu_kubectl.explain.unscheduled.unknowns import scheduler_of
+from vgpu_kubectl.markup import join, markup
 from vgpu_kubectl.model.amounts import format_quantity, quantity
 from vgpu_kubectl.model.messages.explanation import Explanation
 from vgpu_state.units import GIB, MIB
@@ -40,9 +41,9 @@ def explain_short_form(pod: Document, unserved: Collection[str]) -> Iterator[Exp
                 CORES: cores,
                 COUNT: count > 1 and count,
             }
-            lines = " and ".join(f"`{name}: {amount}`" for name, amount in amounts.items() if amount)
+            lines = join(" and ", (markup(t"`{name}: {amount}`") for name, amount in amounts.items() if amount))
             replaced = ", ".join(sorted(names.all.intersection(limits)))
             yield Explanation(
-                f"for a share of this driver, replace {replaced} by {lines} in the limits of container {spec['name']}",
+                markup(t"for a share of this driver, replace {replaced} by {lines} in the limits of container {spec['name']}"),
                 "" if is_kube_scheduler(scheduler_of(pod)) else "also remove its schedulerName",
             )

@@ -9,6 +9,7 @@ from vgpu_kube.pods import short_form
 from vgpu_kube.pods.legacy_names import HAMI, VGPU_MANAGER
 from vgpu_kube.scheduling.schedulers import is_kube_scheduler
 from vgpu_kubectl.explain.reasons import Cause, Reason
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.events import scheduling_condition
 
 # Source: KAI Scheduler's documentation, "GPU Sharing". Run:ai has the same keys.
@@ -26,7 +27,11 @@ def explain_size_annotations(pod: Document) -> Iterator[Reason]:
     if key is None or is_served or pod["spec"].get("resourceClaims"):
         return
     is_amount = key in _IN_MIB and re.fullmatch(r"[1-9][0-9]{2,6}", annotations[key])
-    limit = f"`{short_form.MEMORY}: {annotations[key]}Mi`" if is_amount else f"`{short_form.MEMORY}`, with an amount such as 8Gi,"
+    limit = (
+        markup(t"`{short_form.MEMORY}: {annotations[key]}Mi`")
+        if is_amount
+        else markup(t"`{short_form.MEMORY}`, with an amount such as 8Gi,")
+    )
     origin = "needs KAI Scheduler or Run:ai" if key in _OF_SCHEDULERS else "has no effect"
-    remedy = f"for a share, add {limit} to the limits of its container: docs/use/claims.md#short-form"
+    remedy = markup(t"for a share, add {limit} to the limits of its container: docs/use/claims.md#short-form")
     yield Reason(Cause.SIZE_ANNOTATION, f"its annotation {key} {origin}", remedy)

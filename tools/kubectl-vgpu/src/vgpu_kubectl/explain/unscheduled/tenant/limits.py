@@ -27,6 +27,7 @@ from vgpu_kubectl.explain.unscheduled.tenant.view import (
     share_containers,
     short_forms,
 )
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_quantity, quantity
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.messages.explanation import Explanation, It, Part, Step
@@ -208,7 +209,7 @@ def _explain_overtaking(found: Sequence[Excess], pod: Document, view: NamespaceV
         remedy = Explanation(
             remedy,
             f"a Job creates more of them until it is complete, so wait for {listed(jobs)}, or set spec.suspend to true there "
-            "until this pod has started",
+            f"until this pod has started",
             "suspending a Job stops its running pods",
         )
     yield (
@@ -245,8 +246,8 @@ def _amounts(excess: Excess) -> str:
     if excess.requested > excess.limit:
         return f"{wanted}, and the limit is {shown(excess.limit)}"
     largest = sorted(excess.holders.items(), key=lambda pair: (-pair[1], pair[0]))
-    who = f" ({listed([f'{name} {shown(amount)}' for name, amount in largest])})" if largest else ""
-    return f"{wanted}, and {shown(excess.used)} of {shown(excess.limit)} are in use{who}"
+    who = f" ({listed([markup(t'{name} {shown(amount)}') for name, amount in largest])})" if largest else ""
+    return markup(t"{wanted}, and {shown(excess.used)} of {shown(excess.limit)} are in use{who}")
 
 
 def _shrink(excesses: Sequence[Excess], pod: Document, claims: Sequence[Document], view: NamespaceView) -> Iterator[Explanation]:

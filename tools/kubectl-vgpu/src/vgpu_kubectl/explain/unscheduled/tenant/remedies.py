@@ -12,6 +12,7 @@ from vgpu_kube.documents import Document
 from vgpu_kube.pods import short_form
 from vgpu_kubectl.advice.changes import plan_edit, plan_full_share, plan_share, plan_whole_gpus
 from vgpu_kubectl.explain.unscheduled.tenant.view import NamespaceView
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.messages.explanation import Explanation, Step
 
@@ -30,20 +31,22 @@ def tolerate(pod: Document, tolerations: Sequence[Document], view: NamespaceView
     controller = view.controller
     patch = _kubectl(pod, "patch", f"pod/{pod['metadata']['name']}", *_toleration_patch(pod["spec"], "/spec", tolerations))
     if controller is None:
-        return view.explain_change(pod, plan_edit(pod, None, f"{edit} to the pod", patch))
+        return view.explain_change(pod, plan_edit(pod, None, markup(t"{edit} to the pod"), patch))
     if controller.document and controller.kind in _REPLACING and not controller.has_running_pods:
         of_template = _toleration_patch(controller.document["spec"]["template"]["spec"], "/spec/template/spec", tolerations)
         command = _kubectl(pod, "patch", str(controller), *of_template)
-        return view.explain_change(pod, plan_edit(pod, controller, f"{edit} to {controller}", command))
+        return view.explain_change(pod, plan_edit(pod, controller, markup(t"{edit} to {controller}"), command))
     lasting = plan_edit(pod, controller, "")
     later = replace(lasting, edit=f"for later pods, add it to the manifest of {controller} too")
-    return Explanation(Step(f"{edit} to the pod", (patch,)), view.explain_change(pod, later))
+    return Explanation(Step(markup(t"{edit} to the pod"), (patch,)), view.explain_change(pod, later))
 
 
 def share(pod: Document, container: str, view: NamespaceView | None, *, memory_bytes: int) -> Explanation:
     """Returns the change that turns the container's `nvidia.com/gpu` into shares."""
     if view is None:
-        return Explanation(f"add `{short_form.MEMORY}: {format_quantity(memory_bytes)}` to the limits of container {container}")
+        return Explanation(
+            markup(t"add `{short_form.MEMORY}: {format_quantity(memory_bytes)}` to the limits of container {container}")
+        )
     change = plan_share(pod, view.controller, container, memory_bytes=memory_bytes, cores_percent=None)
     return view.explain_change(pod, change)
 
@@ -51,7 +54,7 @@ def share(pod: Document, container: str, view: NamespaceView | None, *, memory_b
 def full_share(pod: Document, container: str, view: NamespaceView | None, *, memory_bytes: int) -> Explanation:
     """Works like `share`, for all memory of a GPU, which is `memory_bytes` now."""
     if view is None:
-        return Explanation(f"add `{short_form.PERCENT}: 100` to the limits of container {container}")
+        return Explanation(markup(t"add `{short_form.PERCENT}: 100` to the limits of container {container}"))
     return view.explain_change(pod, plan_full_share(pod, view.controller, container, memory_bytes=memory_bytes))
 
 

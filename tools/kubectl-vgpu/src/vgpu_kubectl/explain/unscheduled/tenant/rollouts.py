@@ -20,6 +20,7 @@ from vgpu_kubectl.advice.changes import LastingChange
 from vgpu_kubectl.explain.unscheduled.placement import Placement
 from vgpu_kubectl.explain.unscheduled.tenant.view import NamespaceView, requested_by, share_containers, short_forms
 from vgpu_kubectl.explain.unscheduled.unknowns import unchecked_rules
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_quantity, quantity
 from vgpu_kubectl.model.messages.explanation import Explanation
 from vgpu_kubectl.model.objects.workloads import SURGING_FIELDS, owner_of, surging_kind
@@ -47,7 +48,7 @@ def explain_rollout(  # noqa: PLR0913
     workload = read_pod(pod).workload
     stall = f"the rolling update of {workload} has no {lacks} for the new pod beside its predecessor {listed(sorted(old))}"
     if view is None or not view.has_remedies:
-        return Explanation(stall, "`kubectl vgpu why` checks whether another strategy completes it")
+        return Explanation(stall, markup("`kubectl vgpu why` checks whether another strategy completes it"))
     if _keeps_old_pods(view):
         remedy = _objection(pod, claims, view) or _stop_old_pods(pod, claims, view, is_one_pod_enough=is_one_pod_enough)
     elif _has_stopped_enough(pod, view):

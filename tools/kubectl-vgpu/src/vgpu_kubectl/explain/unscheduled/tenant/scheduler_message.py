@@ -14,6 +14,7 @@ from vgpu_kube.scheduling.nodes import untolerated
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.explain.unscheduled.tenant import remedies, rollouts, taints
 from vgpu_kubectl.explain.unscheduled.tenant.view import NamespaceView, gpu_requests
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.events import NO_ROOM, scheduling_message
@@ -33,7 +34,7 @@ _TAINTED_DEVICES = (
 )
 # The scheduler reports "Insufficient" for a node whose device plugin is full, and for one that lacks the resource.
 _UNSERVED = "nothing in the cluster serves that resource"
-_CHECK = "an administrator can check that with `kubectl vgpu doctor`"
+_CHECK = markup("an administrator can check that with `kubectl vgpu doctor`")
 # The message does not name the taint, so a tenant cannot tell a preemption's from a permanent one.
 _MAY_BE_HELD = "a preemption taints a node for a while"
 

@@ -14,6 +14,7 @@ from vgpu_kubectl.advice.peaks import Peak, floor_of, is_measured, least_size
 from vgpu_kubectl.advice.room import divide_among
 from vgpu_kubectl.explain.unscheduled.placement import Placement, free_shares
 from vgpu_kubectl.explain.unscheduled.tenant.view import NamespaceView, share_containers
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_replicas
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.model.messages.explanation import Explanation, Part
@@ -31,8 +32,10 @@ def explain_within(
     if not least.fits_in(most.applied_to(least)):
         return Explanation(f"{_usage(peaks, most)}, so a smaller share is not enough", otherwise)
     if not is_measured(floor_of(peaks), most):
-        change = "a smaller share" if most.memory_bytes else f"fewer `{short_form.CORES}`, which are a compute limit,"
-        return Explanation(f"the usage of its running replicas is not fully measured, so {change} could harm them", otherwise)
+        change = "a smaller share" if most.memory_bytes else markup(t"fewer `{short_form.CORES}`, which are a compute limit,")
+        return Explanation(
+            markup(t"the usage of its running replicas is not fully measured, so {change} could harm them"), otherwise
+        )
     extended = {target.pod.uid for target in map(target_of_claim, view.claims()) if target}
     if not most.memory_bytes and any(replica["metadata"].get("uid") in extended for replica in view.running_replicas(pod)):
         return Explanation("a running replica was resized, and an edit of its compute alone would take that memory from it")

@@ -13,6 +13,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling import holds
 from vgpu_kubectl.commands.doctor.finding import Finding, wrong
+from vgpu_kubectl.markup import Link, markup
 from vgpu_kubectl.model.snapshot import full_name
 
 _IMAGE = re.compile(r"descheduler[^/]*$")
@@ -36,7 +37,7 @@ def check_policy(config_map: Document) -> Iterator[Finding]:
         yield wrong(
             f"the descheduler's policy in the ConfigMap {full_name(config_map)} evicts a node's other pods while a preemption "
             "taints the node",
-            f"add {holds.KEY} to excludedTaints of {_PLUGIN}: {holds.PAGE}#the-descheduler",
+            markup(t"add {holds.KEY} to excludedTaints of {_PLUGIN}: {Link(holds.PAGE)}#the-descheduler"),
         )
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from vgpu_kube.pods import short_form
 from vgpu_kubectl.commands.doctor.finding import Finding, note, wrong
 from vgpu_kubectl.installation.samples import parse_samples
+from vgpu_kubectl.markup import Link, markup
 from vgpu_kubectl.model.amounts import format_gib
 from vgpu_state.objects.foreign_state import PAGE, ForeignPod, ForeignState, describe_effect, describe_pods
 
@@ -13,9 +14,9 @@ _MEMORY = "vgpu_dra_foreign_memory_bytes"
 _POD = "vgpu_dra_foreign_pod_memory_bytes"
 _COMPUTE_MODE = "vgpu_dra_foreign_compute_mode"
 _MAX_LISTED = 10
-_REQUEST_A_SHARE = (
-    f"give each such pod a share with the limit `{short_form.MEMORY}`, so that the scheduler counts it; that recreates the pod, "
-    "which waits until the other shares leave room"
+_REQUEST_A_SHARE = markup(
+    t"give each such pod a share with the limit `{short_form.MEMORY}`, so that the scheduler counts it; that recreates the pod, "
+    t"which waits until the other shares leave room"
 )
 
 
@@ -51,8 +52,10 @@ def check_foreign_state(by_node: Mapping[str, Sequence[Reported]]) -> Iterator[F
         node, first = modes[0]
         yield wrong(
             f"shares need the default compute mode, but these GPUs have another:{_list(modes)}",
-            f"on {node}, run `nvidia-smi -i {first.gpu_uuid} --compute-mode=DEFAULT` as root, which stops no process"
-            f"{', and likewise for the others' if modes[1:] else ''}: {PAGE}",
+            markup(
+                t"on {node}, run `nvidia-smi -i {first.gpu_uuid} --compute-mode=DEFAULT` as root, which stops no process"
+                t"{', and likewise for the others' if modes[1:] else ''}: {Link(PAGE)}"
+            ),
         )
     for is_harmful, report, effect in ((True, wrong, "their shares"), (False, note, "further shares would")):
         if memory := [
@@ -66,11 +69,11 @@ def check_foreign_state(by_node: Mapping[str, Sequence[Reported]]) -> Iterator[F
 
 def _advise_on_memory(states: Sequence[tuple[str, ForeignState]]) -> str:
     node, first = states[0]
-    for_pods = f"{_REQUEST_A_SHARE}; " if any(state.pods for _, state in states[:_MAX_LISTED]) else ""
-    return (
-        f"{for_pods}on {node}, `nvidia-smi -i {first.gpu_uuid}` lists the processes; stop those without a share, which ends "
-        "their work; or shrink and recreate the pods that no longer fit, which stops them; dra-plugin holds back what a desktop "
-        f"uses from new shares: {PAGE}"
+    for_pods = markup(t"{_REQUEST_A_SHARE}; ") if any(state.pods for _, state in states[:_MAX_LISTED]) else ""
+    return markup(
+        t"{for_pods}on {node}, `nvidia-smi -i {first.gpu_uuid}` lists the processes; stop those without a share, which ends "
+        t"their work; or shrink and recreate the pods that no longer fit, which stops them; dra-plugin holds back what a desktop "
+        t"uses from new shares: {Link(PAGE)}"
     )
 
 

@@ -11,6 +11,7 @@ from vgpu_kube.documents import Document
 from vgpu_kube.pods import short_form
 from vgpu_kube.scheduling.extended import classes_by_resource
 from vgpu_kubectl.commands.doctor.finding import Finding, join_names, note, wrong
+from vgpu_kubectl.markup import Command, markup
 from vgpu_kubectl.model.amounts import quantity
 from vgpu_kubectl.model.cluster import DevicePluginNode
 from vgpu_kubectl.model.messages.explanation import Explanation, Part, remove_component
@@ -66,8 +67,11 @@ def check_fractional_units(nodes: Iterable[Document]) -> Iterator[Finding]:
         yield note(
             f"a device plugin divides the GPUs of {join_names(sorted(names))} ({method}); if you switch such a node in, "
             "nvidia.com/gpu means a whole GPU there, so fewer of its pods run, or none",
-            f"before the drain, give each container a share with {short_form.MEMORY}, and lower a count that means several "
-            "slices; or keep that configuration with device-plugin: docs/migrate/node-by-node.md#nodes-that-share-gpus-already",
+            markup(
+                t"before the drain, give each container a share with {short_form.MEMORY}, and lower a count that means several "
+                t"slices; or keep that configuration with device-plugin: "
+                t"docs/migrate/node-by-node.md#nodes-that-share-gpus-already"
+            ),
         )
 
 
@@ -81,8 +85,10 @@ def check_operator_validator(nodes: Iterable[Document]) -> Iterator[Finding]:
         yield note(
             f"while the GPU Operator's device plugin is enabled, its validator fails on {join_names(names)}, so the "
             "ClusterPolicy stays notReady, and a driver upgrade keeps each such node cordoned for ten more minutes",
-            "do not disable the validator, or an upgrade waits for ever; disable the operator's plugin once no node needs it: "
-            "docs/operate/gpu-operator.md#the-validator",
+            markup(
+                "do not disable the validator, or an upgrade waits for ever; disable the operator's plugin once no node "
+                "needs it: docs/operate/gpu-operator.md#the-validator"
+            ),
         )
 
 
@@ -92,7 +98,7 @@ def report_leaving_plugin(plugin: DevicePluginNode) -> Finding:
     step = "stop that plugin and its GPU pods" if plugin.count else "wait until kubelet has dropped it, then stop its GPU pods"
     return note(
         f"{plugin.node} has no shares yet, because the device plugin for {plugin.resource} {state}",
-        f"{step}: docs/migrate/one-node.md",
+        markup(t"{step}: docs/migrate/one-node.md"),
     )
 
 
@@ -108,7 +114,7 @@ def _advise_giving_up(others: Iterable[Document]) -> Part:
     )
     return Explanation(
         remove_component("extended-resource"),
-        f"then update the other class, so that the scheduler reads it again: `{' && '.join(commands)}`",
+        markup(t"then update the other class, so that the scheduler reads it again: {Command(' && '.join(commands))}"),
         "it retries waiting pods within five minutes",
     )
 

@@ -16,6 +16,7 @@ from vgpu_kube.scheduling.capacity import ZERO, Amounts, amount
 from vgpu_kube.scheduling.nodes import obstacle, selects_labels
 from vgpu_kube.scheduling.resources import pod_requests, reserved_requests
 from vgpu_kubectl.commands.doctor.finding import Finding, join_names, note
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.installed.workloads import is_ours
 
 _UNITS = {"cpu": ("1m", "m of CPU"), "pods": ("1", " of its pod limit")}
@@ -105,8 +106,10 @@ class Headroom:
             yield note(
                 "an upgrade would preempt other pods, because these nodes lack unrequested resources for our new pods: "
                 + join_names(shortages),
-                f"before an upgrade, a rollback, a `rollout restart` or the deletion of one of our pods, {remedy}: "
-                "docs/operate/upgrade.md#full-nodes",
+                markup(
+                    t"before an upgrade, a rollback, a `rollout restart` or the deletion of one of our pods, {remedy}: "
+                    t"docs/operate/upgrade.md#full-nodes"
+                ),
             )
 
     def _has_victims(self, node: str, new: Iterable[_Successor]) -> bool:

@@ -25,6 +25,7 @@ from vgpu_kube.scheduling.nodes import untolerated
 from vgpu_kubectl.commands.doctor.finding import Finding, join_names, note, wrong
 from vgpu_kubectl.commands.doctor.policy.cluster_checks import is_old
 from vgpu_kubectl.commands.doctor.policy.workload_checks import is_selected
+from vgpu_kubectl.markup import join, markup
 from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.installed.workloads import option_of
 from vgpu_kubectl.model.objects.conditions import changed_at, is_true
@@ -34,7 +35,7 @@ from vgpu_state import driver
 
 POOL_LABEL = "karpenter.sh/nodepool"
 
-_PAGE = "docs/operate/autoscaling.md"
+_PAGE = markup("docs/operate/autoscaling.md")
 _GPU_LIMIT = re.compile(r"nvidia\.com/(gpu|mig-.+)")
 _DRA_SETTING = "IGNORE_DRA_REQUESTS=false"
 
@@ -50,7 +51,7 @@ def check_limits(pools: Iterable[Document]) -> Iterator[Finding]:
     if names := join_names(sorted(map(_name, limited))):
         yield wrong(
             f"the GPU limit of these NodePools does not cap them, because their nodes list no nvidia.com/gpu: {names}",
-            f"replace it with a limit on cpu, as the CPUs of the nodes that you want to allow: {_PAGE}#limit-the-pool",
+            markup(t"replace it with a limit on cpu, as the CPUs of the nodes that you want to allow: {_PAGE}#limit-the-pool"),
         )
 
 
@@ -64,7 +65,7 @@ def check_open_to_plain_pods(pools: Iterable[Document]) -> Iterator[Finding]:
     if names := join_names(sorted(_name(pool) for pool in pools if is_open(pool))):
         yield wrong(
             f"Karpenter can launch nodes of these NodePools for plain nvidia.com/gpu pods, which cannot run there: {names}",
-            f"list the NoSchedule startup taint under taints, not under startupTaints: {_PAGE}#karpenter",
+            markup(t"list the NoSchedule startup taint under taints, not under startupTaints: {_PAGE}#karpenter"),
         )
 
 
@@ -112,7 +113,7 @@ def check_consolidation(
             yield note(
                 f"Karpenter cannot consolidate the NodePool {_name(pool)}, so each of these nodes stays until its last GPU pod "
                 f"has terminated: {join_names(names)}",
-                f"{'; and '.join(remedies)}: {_PAGE}#consolidation",
+                markup(t"{join('; and ', remedies)}: {_PAGE}#consolidation"),
             )
 
 
@@ -126,7 +127,7 @@ def check_unmovable_claims(claims: Iterable[Document], nodes: Collection[str]) -
     for (cause, remedy), names in sorted(by_cause.items()):
         yield note(
             f"Karpenter cannot consolidate the nodes of these claims, because they {cause}: {join_names(sorted(names))}",
-            f"if the cost matters more, {remedy}, and restart their pods: {_PAGE}#consolidation",
+            markup(t"if the cost matters more, {remedy}, and restart their pods: {_PAGE}#consolidation"),
         )
 
 
@@ -177,8 +178,10 @@ def check_false_room(gpus: Collection[tuple[str, int]], *, has_dra: bool | None)
     yield wrong(
         "Karpenter counts these drained or unhealthy GPUs as free, so it can keep evicting healthy pods and launching nodes: "
         f"{join_names([f'{node}/{number}' for node, number in sorted(gpus)])}",
-        f"{condition}cordon their nodes until the GPUs are back in service, which stops no running pod: "
-        f"`kubectl cordon {' '.join(sorted({node for node, _ in gpus}))}`; see docs/operate/gpu-health.md#karpenter",
+        markup(
+            t"{condition}cordon their nodes until the GPUs are back in service, which stops no running pod: "
+            t"`kubectl cordon {' '.join(sorted({node for node, _ in gpus}))}`; see docs/operate/gpu-health.md#karpenter"
+        ),
     )
 
 
@@ -200,8 +203,10 @@ def check_drift(drifted: Mapping[str, str], claims: Iterable[Document]) -> Itera
         yield wrong(
             "these nodes have drifted, but Karpenter launches no replacement for pods with GPU claims, so they keep their old "
             f"image and settings until they expire: {join_names(nodes)}",
-            "delete their NodeClaims one at a time, which drains each node, and its pods are down until they have another: "
-            f"`kubectl delete nodeclaims/{drifted[nodes[0]]} {DELETE_TIMEOUT}`; see {_PAGE}#drift",
+            markup(
+                t"delete their NodeClaims one at a time, which drains each node, and its pods are down until they have another: "
+                t"`kubectl delete nodeclaims/{drifted[nodes[0]]} {DELETE_TIMEOUT}`; see {_PAGE}#drift"
+            ),
         )
 
 

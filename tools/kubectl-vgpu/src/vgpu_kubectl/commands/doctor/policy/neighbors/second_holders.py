@@ -7,6 +7,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.commands.doctor.finding import Finding, join_names, wrong
 from vgpu_kubectl.commands.doctor.policy.neighbors.gpu_stacks import plugin_resources
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.documents import read_slices
 from vgpu_kubectl.model.snapshot import full_name
 from vgpu_kubectl.model.usability import GpuLocation, allocated_gpus
@@ -50,8 +51,10 @@ class SecondHolderFinder:
         for (node, stack), claims in sorted(self._claims.items()):
             yield wrong(
                 f"GPUs of {node} can have two holders, because {stack} while these claims hold them: {join_names(claims)}",
-                f"first run `kubectl cordon {node}`; then drain it while vgpu-manager runs there, without which these pods "
-                "cannot terminate; then leave only one GPU stack on it: docs/migrate/node-by-node.md",
+                markup(
+                    t"first run `kubectl cordon {node}`; then drain it while vgpu-manager runs there, without which these pods "
+                    t"cannot terminate; then leave only one GPU stack on it: docs/migrate/node-by-node.md"
+                ),
             )
 
     def _other_stack(self, place: GpuLocation) -> str:

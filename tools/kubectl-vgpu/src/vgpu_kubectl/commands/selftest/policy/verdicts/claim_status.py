@@ -6,11 +6,12 @@ still runs its trials, and rarely afterwards. Its usage and process count theref
 
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, mib, skipped
 from vgpu_kubectl.commands.selftest.policy.monitor_check import REMEDY
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.installed.workloads import OPEN_PORTS
 from vgpu_state.usage import DeviceUsage
 
 _UNREACHABLE = "the API server cannot reach the monitor"
-_FOR_FULL_CHECK = f"for the full checks, {OPEN_PORTS}"
+_FOR_FULL_CHECK = markup(t"for the full checks, {OPEN_PORTS}")
 
 
 def validate_memory(part: DeviceUsage | None, limit_bytes: int) -> Check:

@@ -9,14 +9,19 @@ from vgpu_kube.mig import is_placement
 from vgpu_kubectl.commands.selftest.policy import kinds
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, mib, passed, skipped
 from vgpu_kubectl.commands.selftest.policy.verdicts import remedies
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import quantity
 from vgpu_state.files.selftest_trials import DeviceResult, TimeSliceResult, decode_trials
 
 _LEAST_REPLICAS = 2
 _RESERVE_PERCENT = 10  # CUDA reports less than the capacity, because the driver reserves some memory
-_WRONG_DEVICE = "the container does not have the device that it was allocated; see docs/operate/security.md#gpus-without-a-claim"
-_MPS_BY_CLAIM = "check the logs of the node's vgpu-mps pod and dra-plugin: docs/use/sharing.md"
-_TIME_SLICE = "check the log of the node's vgpu-gpu-setup pod, and that nothing else sets time slices: docs/use/sharing.md"
+_WRONG_DEVICE = markup(
+    "the container does not have the device that it was allocated; see docs/operate/security.md#gpus-without-a-claim"
+)
+_MPS_BY_CLAIM = markup("check the logs of the node's vgpu-mps pod and dra-plugin: docs/use/sharing.md")
+_TIME_SLICE = markup(
+    "check the log of the node's vgpu-gpu-setup pod, and that nothing else sets time slices: docs/use/sharing.md"
+)
 
 
 def validate_device(log: str, kind: str, *, device: Document | None, node: Document | None) -> Iterator[Check]:

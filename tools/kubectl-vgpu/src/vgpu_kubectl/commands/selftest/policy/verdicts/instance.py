@@ -2,10 +2,11 @@
 
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, mib, passed
 from vgpu_kubectl.commands.selftest.policy.monitor_check import REMEDY
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.cluster import Gpu
 from vgpu_state.usage import NodeUsage
 
-_LEFTOVER_REMEDY = (
+_LEFTOVER_REMEDY = markup(
     "check the logs of dra-plugin and gpu-setup on the node; `nvidia-smi mig -lgi` lists its instances: docs/operate/mig.md"
 )
 

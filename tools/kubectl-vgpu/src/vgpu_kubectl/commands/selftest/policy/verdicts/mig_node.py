@@ -2,6 +2,7 @@
 
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, passed, skipped
 from vgpu_kubectl.installation.samples import parse_samples
+from vgpu_kubectl.markup import markup
 from vgpu_state import driver
 
 _XIDS, _POLL = "xids", "setup-poll"
@@ -9,8 +10,10 @@ _SLOW_S = 5.0  # half of the deadline of a call to gpu-setup
 _POLL_DURATION = "vgpu_dra_gpu_setup_poll_seconds"
 _TAINTED_GPUS = "vgpu_dra_tainted_gpus"
 _FEATURE_GATE = "vgpu_dra_feature_gate"
-_LISTENER = "check that the node's vgpu-gpu-setup pod is ready and has dra-plugin's version: docs/operate/gpu-health.md#mig"
-_SLOW = "Prepare may time out and be retried; check the node for programs that query NVML often: docs/operate/mig.md"
+_LISTENER = markup(
+    "check that the node's vgpu-gpu-setup pod is ready and has dra-plugin's version: docs/operate/gpu-health.md#mig"
+)
+_SLOW = markup("Prepare may time out and be retried; check the node for programs that query NVML often: docs/operate/mig.md")
 
 
 def validate_node(metrics: bytes) -> list[Check]:
@@ -27,7 +30,7 @@ def unchecked(reason: str) -> list[Check]:
 
 def _validate_xids(metrics: bytes) -> Check:
     if _value(metrics, _FEATURE_GATE, gate="NVMLDeviceHealthCheck") == 0:
-        remedy = "enable the feature gate NVMLDeviceHealthCheck: docs/operate/gpu-health.md#ignore-errors"
+        remedy = markup("enable the feature gate NVMLDeviceHealthCheck: docs/operate/gpu-health.md#ignore-errors")
         return Check(name=_XIDS, result="warn", message="health checks are disabled, so an XID taints no device", remedy=remedy)
     if count := _value(metrics, _TAINTED_GPUS, effect="None", key=f"{driver.NAME}/unmonitored"):
         return failed(_XIDS, f"nobody receives the XIDs of {count:g} of the node's GPUs", _LISTENER)

@@ -6,12 +6,15 @@ from dataclasses import replace
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, mib, passed, skipped
 from vgpu_kubectl.commands.selftest.policy.kinds import COMPUTE_PERCENT
 from vgpu_kubectl.commands.selftest.policy.verdicts import compute, remedies, routes, timing
+from vgpu_kubectl.markup import markup
 from vgpu_state.container_abi import Library
 from vgpu_state.files.selftest_trials import SMALL_ALLOCATIONS, TIMED_QUESTIONS, PidSource, Question, QuestionResult
 
 UNANSWERED = "not answered: "
-NAME_RUNTIME = "to answer `runtime`, pass --cuda-image with a CUDA version that the driver supports (Helm: selfTest.cudaImage)"
-_MEASURE = "to answer the `compute-` questions, pass --compute while the GPU is idle (Helm: selfTest.compute=true)"
+NAME_RUNTIME = markup(
+    "to answer `runtime`, pass --cuda-image with a CUDA version that the driver supports (Helm: selfTest.cudaImage)"
+)
+_MEASURE = markup("to answer the `compute-` questions, pass --compute while the GPU is idle (Helm: selfTest.compute=true)")
 _NEEDS_REGISTRY = "contexts and kernels count only while registry runs; please report this output"
 # Without its PID, the library counts its own sum of allocations, which says nothing about NVML.
 _ABOUT_NVML = (Question.POOL_GROWTH, Question.DENIED_CONTEXT, Question.GRAPH_REUSE, Question.IMPORTED_MEMORY)

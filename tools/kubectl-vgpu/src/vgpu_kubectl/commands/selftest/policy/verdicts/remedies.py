@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed
+from vgpu_kubectl.markup import markup
 from vgpu_state.container_abi import Library
 from vgpu_state.files.selftest_log import OUT_OF_MEMORY, PREFIX
 from vgpu_state.files.selftest_trials import (
@@ -15,38 +16,48 @@ from vgpu_state.files.selftest_trials import (
     encode_trial,
 )
 
-_LIBRARY_PAGE = "docs/operate/enforcement-library.md"
-NOT_ENFORCED = f"the memory limit is not enforced; install a working enforcement library: {_LIBRARY_PAGE}"
-NOT_COUNTED = (
+_LIBRARY_PAGE = markup("docs/operate/enforcement-library.md")
+NOT_ENFORCED = markup(t"the memory limit is not enforced; install a working enforcement library: {_LIBRARY_PAGE}")
+NOT_COUNTED = markup(
     "the enforcement library does not count all memory of the container; check the log of the registry container, and the "
     "driver version: docs/reference/compatibility.md"
 )
-NOT_IN_DRIVER = "the GPU driver does not enforce the share's memory limit; run `kubectl vgpu doctor`, and check dra-plugin's log"
-GPU_IS_BUSY = "retry on a GPU with less usage; `kubectl vgpu top` shows it"
-MPS = "check the log of the node's vgpu-mps pod, and that the GPU's other pods run as the same user: docs/use/device-plugin.md"
+NOT_IN_DRIVER = markup(
+    "the GPU driver does not enforce the share's memory limit; run `kubectl vgpu doctor`, and check dra-plugin's log"
+)
+GPU_IS_BUSY = markup("retry on a GPU with less usage; `kubectl vgpu top` shows it")
+MPS = markup(
+    "check the log of the node's vgpu-mps pod, and that the GPU's other pods run as the same user: docs/use/device-plugin.md"
+)
 NO_RESULT = "the probe stopped responding"
 
-DEFECTIVE = f"the enforcement library is defective; install another build: {_LIBRARY_PAGE}"
-WAY_BACK = (
-    "the built-in enforcement library may not work with this GPU or driver; please report this output, and meanwhile set the "
-    f"Helm value librarySet.image to use the external library (kustomize: components/library-set): "
-    f"{_LIBRARY_PAGE}#use-upstreams-library"
+DEFECTIVE = markup(t"the enforcement library is defective; install another build: {_LIBRARY_PAGE}")
+WAY_BACK = markup(
+    t"the built-in enforcement library may not work with this GPU or driver; please report this output, and meanwhile set the "
+    t"Helm value librarySet.image to use the external library (kustomize: components/library-set): "
+    t"{_LIBRARY_PAGE}#use-upstreams-library"
 )
-_KNOWN_GAP = f"known gaps of the external library do not fail the test; check if your programs are affected: {_LIBRARY_PAGE}"
-_DRIVER = "check nvidia-smi and the kernel log on the node, and that /dev/nvidia-uvm exists: docs/operate/driver.md"
-_EXITED = f"the enforcement library may have stopped it; check the log of the registry container: {_LIBRARY_PAGE}"
+_KNOWN_GAP = markup(
+    t"known gaps of the external library do not fail the test; check if your programs are affected: {_LIBRARY_PAGE}"
+)
+_DRIVER = markup("check nvidia-smi and the kernel log on the node, and that /dev/nvidia-uvm exists: docs/operate/driver.md")
+_EXITED = markup(t"the enforcement library may have stopped it; check the log of the registry container: {_LIBRARY_PAGE}")
 _HANGS = "check the node's kernel log for Xid errors; if the node is only slow, retry with a longer --timeout"
 # These also hold without a cluster, so the hardware check uses them too.
 _BY_DRIVER_ERROR = {
-    "CUDA_ERROR_NO_DEVICE": "the process cannot open its GPU; check the node's /dev/nvidia* files: docs/operate/driver.md",
+    "CUDA_ERROR_NO_DEVICE": markup(
+        "the process cannot open its GPU; check the node's /dev/nvidia* files: docs/operate/driver.md"
+    ),
     "CUDA_ERROR_DEVICE_UNAVAILABLE": "shares need the default compute mode; on the node, run nvidia-smi --compute-mode=DEFAULT",
     "CUDA_ERROR_SYSTEM_NOT_READY": "start the driver's daemons on the node, such as nvidia-fabricmanager on NVSwitch systems",
     "CUDA_ERROR_SYSTEM_DRIVER_MISMATCH": "libcuda and the kernel module differ in version; reload the driver or reboot the node",
 }
 _BY_ERROR = {
-    "cannot load libcuda": "check that dra-plugin's driver root contains the whole driver: docs/operate/driver.md",
+    "cannot load libcuda": markup("check that dra-plugin's driver root contains the whole driver: docs/operate/driver.md"),
     "process exited": _EXITED,
-    OUT_OF_MEMORY: "retry with a larger --memory, since CUDA contexts count too; `kubectl vgpu top` shows if the GPU is full",
+    OUT_OF_MEMORY: markup(
+        "retry with a larger --memory, since CUDA contexts count too; `kubectl vgpu top` shows if the GPU is full"
+    ),
     **_BY_DRIVER_ERROR,
     "CUDA_ERROR_MPS_": MPS,
     "CUDA_ERROR_NOT_PERMITTED": _EXITED,
@@ -72,7 +83,7 @@ def name_way_back(check: Check) -> Check:
     if check.result == "fail" and check.remedy in (DEFECTIVE, NOT_ENFORCED, NOT_COUNTED, _EXITED):
         return replace(check, remedy=WAY_BACK)
     if check.result == "fail" and check.remedy in (_DRIVER, _HANGS):
-        return replace(check, remedy=f"{check.remedy}; otherwise, {WAY_BACK}")
+        return replace(check, remedy=markup(t"{check.remedy}; otherwise, {WAY_BACK}"))
     return check
 
 

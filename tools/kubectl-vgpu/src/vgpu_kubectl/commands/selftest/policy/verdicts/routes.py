@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, mib, passed, skipped
 from vgpu_kubectl.commands.selftest.policy.verdicts import remedies
+from vgpu_kubectl.markup import markup
 from vgpu_state.container_abi import Library
 from vgpu_state.files.selftest_trials import AllocationRoute, RouteResult
 
@@ -17,7 +18,7 @@ _UNLIMITED_IN_EXTERNAL = (AllocationRoute.HOST_MANAGED, AllocationRoute.ARRAY_2D
 _ARRAYS = (AllocationRoute.ARRAY, AllocationRoute.ARRAY_2D)
 _ARRAY_OVERCOUNT = 8  # the external library takes an element's size in bits for its size in bytes
 _HELD_BACK_BYTES = 6 << 20  # the most by which the built-in library reports less than the GPU has free
-_IS_CROWDED = "other processes use the share's memory; `kubectl vgpu top` shows them"
+_IS_CROWDED = markup("other processes use the share's memory; `kubectl vgpu top` shows them")
 _SEVERITY = ("pass", "skip", "warn", "fail")
 
 

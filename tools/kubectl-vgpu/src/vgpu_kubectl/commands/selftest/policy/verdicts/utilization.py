@@ -3,14 +3,15 @@
 from vgpu_kubectl.commands.selftest.policy import monitor_check
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, passed, skipped
 from vgpu_kubectl.commands.selftest.policy.verdicts import remedies
+from vgpu_kubectl.markup import markup
 from vgpu_state.files.selftest_log import ProbeStep, decode_results
 from vgpu_state.usage import DeviceUsage, NodeUsage
 
 NAME = "utilization"
-_PAGE = "docs/operate/monitoring.md#usage-history"
-_UNKNOWN = f"idle time and advice on compute are unavailable for this GPU; memory usage is not affected: {_PAGE}"
-_WRONG = (
-    f"busy pods on this GPU count as idle, so ignore advice to shrink or delete them; compare with `nvidia-smi pmon`: {_PAGE}"
+_PAGE = markup("docs/operate/monitoring.md#usage-history")
+_UNKNOWN = markup(t"idle time and advice on compute are unavailable for this GPU; memory usage is not affected: {_PAGE}")
+_WRONG = markup(
+    t"busy pods on this GPU count as idle, so ignore advice to shrink or delete them; compare with `nvidia-smi pmon`: {_PAGE}"
 )
 
 

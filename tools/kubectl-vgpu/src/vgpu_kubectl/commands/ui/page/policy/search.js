@@ -40,7 +40,7 @@ export function findWaiting(waiting, text, shares = []) {
   if (!words.length) return waiting;
   const names = [...waiting.map(({ pod }) => pod), ...shares.flatMap(({ part }) => part.names)].join(' ');
   const ofNames = words.filter((word) => holds(names, [word]));
-  return waiting.filter(({ pod, reasons }) => holds(pod, ofNames) && holds(`${pod} ${reasons.join(' ').replace(NAMESPACED_NAME, '')}`, words));
+  return waiting.filter(({ pod, reasons }) => holds(pod, ofNames) && holds(`${pod} ${reasons.map((reason) => [reason].flat().join('')).join(' ').replace(NAMESPACED_NAME, '')}`, words));
 }
 
 /** The namespaces that the search names. */
