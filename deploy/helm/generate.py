@@ -65,7 +65,7 @@ class _Template:
 
 _TEMPLATES = {
     "admission-policies": _Template(
-        "base", ("admission", "device-plugin-events", "requests", "claims", "extensions", "uninstall"), _BASE_LABELS | _PREFIX
+        "base", ("admission", "device-plugin-events", "requests", "claims", "extensions"), _BASE_LABELS | _PREFIX
     ),
     "autoscaling": _Template("components/autoscaling", ("rbac", "attempts")),
     "karpenter": _Template("karpenter", ("admission",), _NODE_SELECTOR),

@@ -249,7 +249,8 @@ def _comparable(objects: dict[str, Object]) -> dict[str, Object]:
             container["env"].sort(key=lambda variable: variable["name"])
             container.get("volumeMounts", []).sort(key=lambda mount: mount["mountPath"])
     hooks = ("/vgpu-test", "/vgpu-test-dry-run", "/vgpu-label-namespace", "/vgpu-uninstall-check")
-    shared = {key: manifest for key, manifest in objects.items() if not key.endswith(hooks)}
+    instead_of_hooks = "/vgpu-uninstall-warning"
+    shared = {key: manifest for key, manifest in objects.items() if not key.endswith((*hooks, instead_of_hooks))}
     # kustomize adds blank lines to folded CEL and PromQL expressions.
     return json.loads(re.sub(r"(\\n)+", r"\1", json.dumps(shared)))
 

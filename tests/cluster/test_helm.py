@@ -319,7 +319,7 @@ def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cl
     assert _limits_of_new_process(workloads, name) == LIMITS
     kubectl(cluster, "delete", "jobs", "--all", "--cascade=foreground", "-n", NAMESPACE)  # the failed hook stays for an hour
 
-    assert releases.UNINSTALL_WARNING in Release(cluster).uninstall()
+    Release(cluster).uninstall()
 
     workloads.delete(stuck, grace_s=1)
     wait_for_why(cluster, stuck, "stays Terminating", "manager.nvidia.com is not installed")

@@ -18,7 +18,7 @@ from vgpu_simulator.polling import wait_until
 from vgpu_state import __version__
 from vgpu_testkit.cluster import cert_manager
 from vgpu_testkit.cluster.vgpu import releases
-from vgpu_testkit.cluster.vgpu.releases import ENFORCE, NAMESPACE, UNINSTALL_WARNING, Release
+from vgpu_testkit.cluster.vgpu.releases import ENFORCE, NAMESPACE, Release
 from vgpu_testkit.cluster.vgpu.webhook import validates_claims
 from vgpu_testkit.helm import CHART, MAJORS, helm, parse_objects
 
@@ -104,14 +104,14 @@ def test_the_webhook_stays_trusted_when_cert_manager_is_enabled_renews_and_is_di
 
 
 @pytest.mark.parametrize("major", MAJORS)
-def test_an_uninstall_warns_about_gpu_pods_and_needs_no_image_or_node(release: Release, major: int) -> None:
+def test_an_uninstall_warns_about_mps_clients_and_needs_no_image_or_node(release: Release, major: int) -> None:
     release = Release(release.cluster, major)
     release.helm("install", CHART, WITHOUT_PODS, "--set=devicePlugin.enabled=true,mps.enabled=true")
     wait_until(lambda: _warns_about_uninstall(release.cluster), "the API server has loaded the policies")
 
     output = release.uninstall()
 
-    assert (output.count(UNINSTALL_WARNING), output.count(MPS_WARNING)) == (1, 1)
+    assert output.count(MPS_WARNING) == 1
     assert output.count("pods whose claims configure MPS terminate") == 1
     assert 'release "vgpu" uninstalled' in output
 
@@ -207,5 +207,5 @@ def _warns_about_uninstall(cluster: Cluster) -> bool:
     try:
         kubectl(cluster, "delete", *bindings, "--dry-run=server", "--warnings-as-errors")
     except KubectlFailed as failure:
-        return UNINSTALL_WARNING in str(failure) and MPS_WARNING in str(failure)
+        return MPS_WARNING in str(failure)
     return False

@@ -5,9 +5,9 @@ import pytest
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import PLAYGROUND, KubectlFailed, kubectl
 from vgpu_simulator.polling import wait_until
-from vgpu_testkit.cluster.vgpu.releases import UNINSTALL_WARNING
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 
+_WARNING = "Pods that still have its GPUs keep running with their limits. Until you reinstall it, they stay Terminating"
 _KINDS = "daemonsets,clusterroles,clusterrolebindings,deviceclasses,validatingadmissionpolicies,resourceslices,namespaces"
 
 
@@ -17,7 +17,7 @@ def test_removed_product_leaves_three_folders_on_the_node_and_nothing_in_the_clu
     kept = [node.manager_dir, node.run_dir, cluster.kubelet_root / "plugins/manager.nvidia.com"]
     assert _ours(cluster)
 
-    with pytest.raises(KubectlFailed, match=UNINSTALL_WARNING):  # kubectl deletes everything before it fails on a warning
+    with pytest.raises(KubectlFailed, match=_WARNING):  # kubectl deletes everything before it fails on a warning
         kubectl(cluster, "delete", "-k", str(PLAYGROUND), "--timeout=120s", "--warnings-as-errors")
     wait_until(lambda: not vgpu.devices(), "kubelet has removed the node's ResourceSlices")
 

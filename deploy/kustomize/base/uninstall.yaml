@@ -1,4 +1,5 @@
 # At an uninstall, states what happens to running GPU pods. It only warns, so it cannot block an uninstall.
+# The chart has a hook instead, which stops only if such pods exist.
 # Its name lacks the prefix vgpu-manager-: `kubectl vgpu doctor` expects such policies to deny.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -8,7 +9,7 @@ spec:
   failurePolicy: Ignore
   matchConstraints:
     resourceRules:
-      # Helm and kubectl both delete this object before this policy. kubectl deletes the DaemonSet after it.
+      # kubectl deletes this object before this policy, and the DaemonSet after it.
       - apiGroups: [rbac.authorization.k8s.io]
         apiVersions: [v1]
         resources: [clusterrolebindings]

@@ -52,7 +52,8 @@ securityContext:
 image: {{ include "vgpu.image" (list . "vgpu-kubectl") | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 resources:
-  requests: {cpu: 10m, memory: "0"}
+  {{- /* A hook has no priority, and must also start on a node whose CPU is all requested. */}}
+  requests: {cpu: "0", memory: "0"}
   limits: {memory: 512Mi}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:

@@ -546,43 +546,4 @@ metadata:
 spec:
   policyName: vgpu-manager-companions
   validationActions: [Deny]
----
-# At an uninstall, states what happens to running GPU pods. It only warns, so it cannot block an uninstall.
-# Its name lacks the prefix vgpu-manager-: `kubectl vgpu doctor` expects such policies to deny.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: vgpu-uninstall-warning
-  labels:
-    app.kubernetes.io/name: vgpu-manager
-    app.kubernetes.io/part-of: vgpu-manager
-    {{- include "vgpu.labels" . | nindent 4 }}
-spec:
-  failurePolicy: Ignore
-  matchConstraints:
-    resourceRules:
-      # Helm and kubectl both delete this object before this policy. kubectl deletes the DaemonSet after it.
-      - apiGroups: [rbac.authorization.k8s.io]
-        apiVersions: [v1]
-        resources: [clusterrolebindings]
-        resourceNames: [vgpu-manager]
-        operations: [DELETE]
-  validations:
-    - expression: "false"
-      message: >-
-        the DRA driver manager.nvidia.com is being uninstalled. Pods that still have its GPUs keep running with their limits.
-        Until you reinstall it, they stay Terminating when deleted, and a container with a share cannot restart.
-        To find their claims, run: kubectl get resourceclaims --all-namespaces
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: vgpu-uninstall-warning
-  labels:
-    app.kubernetes.io/name: vgpu-manager
-    app.kubernetes.io/part-of: vgpu-manager
-    {{- include "vgpu.labels" . | nindent 4 }}
-spec:
-  policyName: vgpu-uninstall-warning
-  validationActions: [Warn]
 {{- end }}

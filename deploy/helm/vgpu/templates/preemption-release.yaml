@@ -8,15 +8,22 @@ an upgrade that disables preemption. Under `helm template`, another tool could a
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: vgpu-release-nodes
+  name: vgpu-release-nodes{{ if $isEnabled }}{{ include "vgpu.uninstall.advice" . }}{{ end }}
   namespace: {{ quote .Release.Namespace }}
   labels:
+    app.kubernetes.io/name: vgpu-release-nodes
     {{- include "vgpu.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: {{ empty $isEnabled | ternary "pre-upgrade" "pre-delete" }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
+  {{- if $isEnabled }}
+  {{- include "vgpu.uninstall.completions" . | nindent 2 }}
+  # Within Helm's timeout of five minutes.
+  activeDeadlineSeconds: 240
+  {{- end }}
   backoffLimit: 3
+  ttlSecondsAfterFinished: 3600
   template:
     metadata:
       labels:
@@ -28,10 +35,7 @@ spec:
       {{- end }}
     spec:
       serviceAccountName: vgpu-controller
-      {{- /* All nodes may be held. */}}
-      {{- $pod := include "vgpu.hook.pod" . | fromYaml }}
-      {{- $hold := dict "key" "status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption" "operator" "Exists" }}
-      {{- append ($pod.tolerations | default list) $hold | set $pod "tolerations" | toYaml | nindent 6 }}
+      {{- include "vgpu.uninstall.pod" . | nindent 6 }}
       containers:
         - name: release
           {{- $container := include "vgpu.hook.container" . | fromYaml }}

@@ -1,9 +1,8 @@
 {{- /*
 Stops an uninstall while pods need the driver. It runs before the hook that stops preemption. Its permissions are hooks too, because a
 failed installation can lack the release's objects. Argo CD runs it as a PreDelete hook, so `helm template` renders it.
-Without MPS, the pods of device-plugin keep their GPUs and can terminate, so they need no check.
 */ -}}
-{{- if or (not .Values.devicePluginOnly) (include "vgpu.has" (list . "mps")) }}
+{{- if include "vgpu.uninstall.hasCheck" . }}
 {{- $namespace := quote .Release.Namespace }}
 apiVersion: v1
 kind: ServiceAccount
@@ -33,8 +32,7 @@ subjects:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- /* If the pod cannot start, Helm's error quotes only the Job's name. So that name says how to go on. */}}
-  name: vgpu-uninstall-check{{ include "vgpu.uninstallCheck.spec" . | include "vgpu.hook.suffix" | default "-pass-no-hooks-if-it-cannot-start" }}
+  name: vgpu-uninstall-check{{ include "vgpu.uninstallCheck.spec" . | include "vgpu.hook.suffix" | default (include "vgpu.uninstall.advice" .) }}
   namespace: {{ $namespace }}
   {{- include "vgpu.uninstallCheck.metadata" (list . -1) | nindent 2 }}
     helm.sh/hook-output-log-policy: hook-failed
@@ -45,6 +43,7 @@ spec:
 {{/* (context, weight) */}}
 {{- define "vgpu.uninstallCheck.metadata" -}}
 labels:
+  app.kubernetes.io/name: vgpu-uninstall-check
   {{- include "vgpu.labels" (first .) | nindent 2 }}
 annotations:
   helm.sh/hook: pre-delete
@@ -53,6 +52,7 @@ annotations:
 {{- end }}
 
 {{- define "vgpu.uninstallCheck.spec" -}}
+{{ include "vgpu.uninstall.completions" . }}
 # Well within Helm's timeout of five minutes.
 activeDeadlineSeconds: 120
 backoffLimit: 2
@@ -72,9 +72,7 @@ template:
     {{- end }}
   spec:
     serviceAccountName: vgpu-uninstall-check
-    {{- /* The nodes may have been drained for the uninstall. */}}
-    {{- $pod := include "vgpu.hook.pod" . | fromYaml }}
-    {{- dict "key" "node.kubernetes.io/unschedulable" "operator" "Exists" | append $pod.tolerations | set $pod "tolerations" | toYaml | nindent 4 }}
+    {{- include "vgpu.uninstall.pod" . | nindent 4 }}
     containers:
       - name: check
         {{- include "vgpu.hook.container" . | nindent 8 }}

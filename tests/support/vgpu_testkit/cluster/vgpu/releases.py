@@ -22,7 +22,6 @@ from vgpu_testkit.helm import run_helm
 NAMESPACE = "gpu-system"
 ENFORCE = "pod-security.kubernetes.io/enforce"
 VALIDATING = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/vgpu-manager"
-UNINSTALL_WARNING = "Pods that still have its GPUs keep running with their limits. Until you reinstall it, they stay Terminating"
 
 # As playground/simulated-driver.yaml: on the simulated node, only the node's own /proc shows its mounts and its driver.
 _HOST_PROC = {
