@@ -37,6 +37,22 @@ tests:
                 registry on node a is not ready. New GPU pods cannot run there.
               runbook: docs/operate/alerts.md#vgpuservicenotready
 
+  - name: a scrape job that also finds pods without metrics does not alert for them
+    interval: 1m
+    input_series:
+      - {series: 'up{job="vgpu-manager", node="a", container="selftest", pod="vgpu-test"}', values: "0x20"}
+      - {series: 'up{job="vgpu-manager", node="a", container="gpu-setup"}', values: "0x20"}
+      - {series: 'up{job="vgpu-manager", node="a", container="device-plugin"}', values: "0x20"}
+    alert_rule_test:
+      - alertname: VgpuServiceNotReady
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: critical, node: a, container: device-plugin}
+            exp_annotations:
+              summary: >-
+                device-plugin on node a is not ready. New GPU pods cannot run there.
+              runbook: docs/operate/alerts.md#vgpuservicenotready
+
   - name: a service that has lost the API server is named, although it is ready
     interval: 1m
     input_series:

@@ -27,7 +27,7 @@ spec:
           expr: >-
             max by (node, container) (
               vgpu_ready{container!~"nri-plugin.*|monitor|webhook|controller"}
-              or 0 * up{job="vgpu-manager", container!~"nri-plugin.*|monitor|webhook|controller"}
+              or 0 * up{job="vgpu-manager", container=~"dra-plugin|registry|device-plugin"}
             ) == 0
           for: 5m
           labels: {severity: critical}
