@@ -276,7 +276,7 @@ def test_simulated_gpus_take_their_settings(model: str) -> None:
 def test_the_self_test_takes_its_settings() -> None:
     (container,) = template({"selfTest": {"node": "node-b", "memory": "4Gi"}})["Pod/vgpu-test"]["spec"]["containers"]
 
-    assert " ".join(container["args"]) == "selftest node-b --skip-if-full --namespace gpus --memory 4Gi --timeout 120s"
+    assert " ".join(container["args"]) == "selftest node-b --namespace gpus --memory 4Gi --timeout 120s"
 
 
 def test_the_self_test_takes_a_kind_and_measures_compute() -> None:

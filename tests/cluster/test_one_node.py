@@ -315,7 +315,8 @@ def _check_shares_run_through_the_upgrade(node: OneNode, build: Path) -> None:
 
         node.paste(UPGRADE)
 
-        assert "enforcement was not tested" in node.paste(TEST_UPGRADE)
+        with pytest.raises(CommandFailed, match=r"(?s)Phase: +Failed.*FAIL +pod +(did not start|borrowers)"):  # the card is full
+            node.paste(TEST_UPGRADE)
         assert _image_tags(node) == {NEXT}
         _check_limits(node)
 

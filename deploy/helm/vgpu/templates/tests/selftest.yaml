@@ -1,6 +1,6 @@
 {{- /*
 The permissions are those of docs/use/doctor.md#permissions. They are not hooks: Helm 3's `test --logs` takes every test hook for a pod.
-The pod stays after it succeeds, for the same option.
+The pod stays after it succeeds, for the same option. Helm cannot report a skipped test, so one that finds no room fails.
 */ -}}
 {{- if .Values.selfTest.enabled }}
 {{- $namespace := quote .Release.Namespace }}
@@ -103,7 +103,6 @@ containers:
       {{- with .Values.selfTest.node }}
       - {{ quote . }}
       {{- end }}
-      - --skip-if-full
       - --namespace
       - {{ quote .Release.Namespace }}
       - --memory
