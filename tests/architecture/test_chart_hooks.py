@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from vgpu_testkit import manual
 from vgpu_testkit.helm import CHART, HOLD_TOLERATION, MAJORS, Object, enabled, helm, template
 
 pytestmark = pytest.mark.render
@@ -79,3 +80,20 @@ def test_notes_warn_of_a_false_that_another_value_overrides(ignored: str, cause:
 
     assert f"WARNING: {ignored} has no effect, because {cause} enables that component" in helm(*install, f"--set={ignored}")
     assert "=false has no effect" not in helm(*install)
+
+
+@pytest.mark.parametrize("major", MAJORS)
+def test_helm_knows_the_options_of_each_printed_command(major: int) -> None:
+    """tests/cluster/test_helm_commands.py runs them."""
+    commands = manual.helm_commands()
+
+    assert {"helm history vgpu --namespace vgpu-manager", "helm rollback vgpu --namespace vgpu-manager --wait"} < set(commands)
+    assert [command for command in commands if "Usage:" not in helm(*command.split()[1:], "--help", major=major)] == []
+
+
+@pytest.mark.parametrize(("kubernetes", "completions"), [("1.35.0", 1), ("1.36.0", 0)])
+def test_uninstall_check_always_runs_where_no_policy_can_start_it(kubernetes: str, completions: int) -> None:
+    objects = template({}, kubernetes=kubernetes)
+
+    assert objects["Job/vgpu-uninstall-check"]["spec"]["completions"] == completions
+    assert ("MutatingAdmissionPolicyBinding/vgpu-uninstall-check" in objects) is (completions == 0)

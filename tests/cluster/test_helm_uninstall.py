@@ -122,7 +122,7 @@ def test_installation_that_fails_in_its_first_hook_rolls_back_and_can_be_repeate
 def test_installation_whose_services_never_start_is_removed_and_can_be_repeated(cluster, major):
     release = Release(cluster, major)
     for command in (["install"], ["upgrade", "--install"]):
-        with pytest.raises(HelmFailed, match="deadline|timed out"):
+        with pytest.raises(HelmFailed, match=r"deadline|timed out"):
             release.helm(command[0], CHART, *command[1:], VALUES, PREEMPTION, MISTYPED, "--wait", "--timeout=1s")
     _wait_without_image(cluster, NAMESPACE, "app.kubernetes.io/component=webhook")
 

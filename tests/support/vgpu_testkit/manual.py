@@ -10,6 +10,7 @@ _ROOT = Path(__file__).parents[3]
 REGISTRY = "registry.example.com/"
 _BLOCK = re.compile(r"^ *```(\w*)\n(.*?)^ *```", re.M | re.S)
 _BLOCK_OR_HEADING = re.compile(rf"{_BLOCK.pattern}|^#+ ", _BLOCK.flags)
+_HELM_COMMAND = re.compile(r"(?<![\w./`-])helm [^&|;)\n]+")
 # Each page finds the cluster as the previous one left it.
 _PAGES = (
     "docs/operate/install.md",
@@ -107,8 +108,6 @@ NOT_RUN = {
     "helm test vgpu --namespace vgpu-manager --logs": _HELM,
     "helm rollback vgpu --namespace vgpu-manager --wait": _BYSTANDERS,
     "helm uninstall vgpu --namespace vgpu-manager --wait": _BYSTANDERS,
-    "helm template vgpu CHART --namespace vgpu-manager --dry-run=server --kube-version 1.36.2 "
-    "--show-only templates/affected.yaml --set preflight=false,listAffected=true": "only the chart of 0.11.0 has it",
     'for c in $(crictl ps -q); do echo "$(crictl inspect $c | wc -c) $c"; done | sort -n | tail': "crictl is not installed here",
 }
 
@@ -147,6 +146,21 @@ def command_blocks(markdown: str) -> list[list[str]]:
         if language == "sh" or (language == "console" and not has_output):
             blocks.append(lines)
     return blocks
+
+
+def helm_commands() -> list[str]:
+    """Returns each Helm command that the manual, the READMEs or the changelog print, once.
+
+    In a sentence, it is a command if it names the namespace or the chart. Anything else there is only the name of one.
+    """
+    pages = [_ROOT / "README.md", _ROOT / "CHANGELOG.md", *_ROOT.glob("docs/**/*.md"), *_ROOT.glob("deploy/**/*.md")]
+    commands: set[str] = set()
+    for markdown in (page.read_text() for page in pages):
+        blocks = (text.replace("\\\n", "") for language, text in _BLOCK.findall(markdown) if language in ("sh", "console"))
+        commands.update(command for block in blocks for command in _HELM_COMMAND.findall(block))
+        quoted = re.findall(r"`(helm\s[^`]*)`", _BLOCK.sub("", markdown))
+        commands.update(command for command in quoted if re.search(r"--namespace|\s-n\s|CHART", command))
+    return sorted({" ".join(command.split()) for command in commands})
 
 
 def _steps(markdown: str) -> list[Step]:
