@@ -167,11 +167,9 @@ async def test_container_that_was_made_before_unprepare_does_not_start(node: Vgp
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
     pod = await node.run_pod()
     container = await node.cri.create_container(pod, node.spec(claim))
-    if is_crio:  # a created container has a process there. kubelet stops a pod's containers before Unprepare
-        with pytest.raises(KubeletRefusal, match="is still running"):
-            await node.unprepare(claim)
+    await node.unprepare(claim)  # on CRI-O, the container already has the runtime's process
+    if is_crio:
         await node.cri.stop(container)
-    await node.unprepare(claim)
 
     with pytest.raises(GRPCError, match="is not in created state" if is_crio else "no such file or directory"):
         await node.cri.start(container)

@@ -143,6 +143,26 @@ def test_process_that_shows_no_driver_may_still_hold_the_gpu(node: DraTree, proc
     assert "(PID 41, 42)" in rejection(node)
 
 
+def become_runc_init(node: DraTree, *pids: int) -> None:
+    for pid in pids:
+        stat = node.proc / f"{pid}/stat"
+        stat.write_text(stat.read_text().replace("(main)", "(runc:[2:INIT])"))
+
+
+@pytest.mark.parametrize("kind", RESULTS)
+def test_only_a_container_without_a_program_and_without_gpu_usage_has_never_started(node: DraTree, kind: str) -> None:
+    start(node, kind)
+    become_runc_init(node, 42)
+    assert "(PID 41, 42)" in rejection(node)
+    become_runc_init(node, 41)
+    node.holders.users._gpu_processes = lambda _: [ProcessUsage(pid=42, memory_bytes=GIB, compute_percent=None)]
+    assert "(PID 41, 42)" in rejection(node)
+
+    node.holders.users._gpu_processes = lambda _: []
+
+    assert node.claims.unprepare(CLAIM_UID) is False
+
+
 def reserved(node: DraTree) -> set[str]:
     return set(node.claims.reservations.with_taints({}))
 

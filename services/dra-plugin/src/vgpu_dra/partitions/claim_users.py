@@ -20,7 +20,7 @@ from vgpu_state.ids import ClaimUid, PodUid
 _MAX_SHOWN_PIDS = 5  # in a message
 _MAX_MOUNTS_BYTES = 1 << 20
 # A container that is given a GPU has mounts with one of these names.
-_DRIVER_FILES = (b"/libcuda.so", b"/libnvidia-ml.so")
+_DRIVER_FILES = (b"/libcuda.so", b"/libnvidia-ml.so", b" /dev/nvidia")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,6 +42,12 @@ class RunningUser:
 def needs_pod_list(record: ClaimRecord) -> bool:
     """Returns whether the claim occupies a device whose containers have no binding."""
     return any(result.occupies and not isinstance(result, PreparedVgpu) for result in record.results)
+
+
+def has_driver(procfs: Procfs, pid: int) -> bool | None:
+    """Returns whether the process has the driver's mounts, or too many mounts to tell. None if it is exiting or gone."""
+    mounts = procfs.mountinfo(pid, at_most_bytes=_MAX_MOUNTS_BYTES)
+    return len(mounts) == _MAX_MOUNTS_BYTES or any(name in mounts for name in _DRIVER_FILES) if mounts else None
 
 
 class ClaimUsers:
@@ -66,7 +72,7 @@ class ClaimUsers:
         """Returns a container that may still use the claim, preferably one that certainly does."""
         uncertain = None
         for candidate in self._candidates(uid):
-            user = self._find_container(candidate) if isinstance(candidate, Binding) else self._find_in_pod(candidate, uid)
+            user = self._find_container(candidate, uid) if isinstance(candidate, Binding) else self._find_in_pod(candidate, uid)
             if user is not None and user.is_certain:
                 return user
             uncertain = uncertain or user
@@ -136,12 +142,13 @@ class ClaimUsers:
                     pod_uid = name.partition("_")[0]
                     yield binding or PodRef(uid=ids.parse_pod_uid(pod_uid), namespace="?", name=pod_uid)
 
-    def _find_container(self, binding: Binding) -> RunningUser | None:
+    def _find_container(self, binding: Binding, uid: ClaimUid) -> RunningUser | None:
         place = binding.cgroup, binding.runtime_id
         if not self._procfs.has_processes(*place):
             return None
         if self._procfs.cgroup_directory(*place) is not None:
-            return RunningUser(container=str(binding), pids=self._procfs.cgroup_pids(*place))
+            pids = self._procfs.cgroup_pids(*place)
+            return None if self._has_never_started(pids, uid) else RunningUser(container=str(binding), pids=pids)
         # Either the search failed, or the container has exited since the first check.
         return RunningUser(container=str(binding), is_certain=False) if self._procfs.has_processes(*place) else None
 
@@ -152,16 +159,23 @@ class ClaimUsers:
         if places is None:
             return RunningUser(container=container, is_certain=False)
         running = [self._procfs.cgroup_pids(*place) for place in places if self._procfs.has_processes(*place)]
+        running = [pids for pids in running if not self._has_never_started(pids, uid)]
         users = [pids for pids in running if not pids or any(map(self._may_have_driver, pids))]
         if running and not users:  # a chroot hides the mounts
             on_gpus = self._pids_on_gpus(uid)
             users = [pids for pids in running if on_gpus.intersection(pids)]
         return RunningUser(container=container, pids=tuple(sorted(pid for pids in users for pid in pids))) if users else None
 
+    def _has_never_started(self, pids: Sequence[int], uid: ClaimUid) -> bool:
+        """Returns whether a container has only the runtime's processes. A program can imitate those, so NVML must agree.
+
+        containerd can leak a `runc init` (its issue 11037), which kubelet kills only after Unprepare.
+        """
+        return bool(pids) and all(map(self._procfs.is_runtime_init, pids)) and self._pids_on_gpus(uid).isdisjoint(pids)
+
     def _may_have_driver(self, pid: int) -> bool:
         """Returns whether the process has the driver's mounts. One that blocks in the driver while it exits has no mounts."""
-        mounts = self._procfs.mountinfo(pid, at_most_bytes=_MAX_MOUNTS_BYTES)
-        return len(mounts) in (0, _MAX_MOUNTS_BYTES) or any(name in mounts for name in _DRIVER_FILES)
+        return has_driver(self._procfs, pid) is not False
 
     def _pids_on_gpus(self, uid: ClaimUid) -> set[int]:
         record, pids = self._ledger.records.get(uid), set[int]()

@@ -19,6 +19,7 @@ from vgpu_state.ids import PodUid, RuntimeId
 # All have the same processes, so the first that has the directory is read.
 _V1_FIRST = ("memory", "pids", "devices", "cpu,cpuacct", "cpu", "systemd", "freezer")
 _MAX_CACHED = 4096
+_PF_FORKNOEXEC = 0x40
 _DEEPEST_CONTAINER = 16  # levels below the cgroup root; a container of kubelet is less than ten levels deep
 
 
@@ -37,6 +38,8 @@ class _Stat:
     parent_pid: int
     is_zombie: bool  # true of the main thread, even while other threads run
     threads: int
+    flags: int
+    is_asleep: bool
 
     @property
     def has_exited(self) -> bool:
@@ -79,6 +82,12 @@ class Procfs:
         """Whether this very process still runs. A later one with its PID does not count."""
         process = self._stat(identity.pid)
         return process is not None and process.identity == identity and not process.has_exited
+
+    def is_runtime_init(self, pid: int) -> bool:
+        """Whether the process is the OCI runtime's, and waits to execute the container's program."""
+        if (process := self._stat(pid)) is None or not process.is_asleep:
+            return False
+        return process.name.startswith("runc:[") or (bool(process.flags & _PF_FORKNOEXEC) and self.own_pid(pid) == 1)
 
     def parent_of(self, pid: int) -> tuple[int, str] | None:
         """Returns the PID and the name of the process's parent, or None if either is gone."""
@@ -243,7 +252,7 @@ class Procfs:
 
     def _stat(self, pid: int) -> _Stat | None:
         # Field 2 is the command's name in parentheses, and may contain spaces and parentheses itself: the other fields are
-        # counted from the last closing one. The state is field 3, the parent 4, the threads 20, and the start time 22.
+        # counted from the last closing one. The state is field 3, the parent 4, the flags 9, the threads 20, the start 22.
         head, _, rest = (self._read(pid, "stat") or "").rpartition(")")
         if len(fields := rest.split()) <= 19:
             return None
@@ -253,6 +262,8 @@ class Procfs:
             parent_pid=int(fields[1]),
             is_zombie=fields[0] in ("Z", "X"),
             threads=int(fields[17]),
+            flags=int(fields[6]),
+            is_asleep=fields[0] == "S",
         )
 
     def _tasks(self, pid: int) -> Iterator[str]:
