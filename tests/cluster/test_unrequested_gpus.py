@@ -37,7 +37,7 @@ def test_containers_beside_a_share_lose_their_gpus_unless_they_are_agents(namesp
     assert seen == {"sidecar": "void", "exporter": "all", "privileged": "all"}
     assert namespace.vgpu.cluster.api.log("default", name, container="init") == "void\n"
     assert [share.memory_bytes for share in namespace.slices(name).values()] == [4 << 30]
-    namespace.wait_event(name, f"container sidecar has {VARIABLE}=all but requests no GPU, so it gets none; if it needs one, add")
+    namespace.wait_event(name, f"container sidecar has {VARIABLE}=all but requests no GPU, so it gets none; to run on a GPU, add")
 
 
 def test_pod_with_only_the_runtime_class_waits(namespace: Namespace) -> None:

@@ -34,7 +34,7 @@ def timing() -> app.Timing:
     """All periods are a hundred times shorter than on a node, except for the watchdog's."""
     return app.Timing(
         link=LinkTiming(first_retry_s=0.02, longest_retry_s=0.05),
-        pace=LeaseTiming(renew_s=0.02, first_retry_s=0.01, longest_retry_s=0.02),
+        pace=LeaseTiming(renew_s=0.02, first_retry_s=0.01, longest_retry_s=0.02, repeat_s=3.0),
     )
 
 

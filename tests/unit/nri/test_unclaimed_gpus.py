@@ -2,6 +2,9 @@
 
 import pytest
 
+from vgpu_nri.containers import Pod, UnclaimedGpus
+from vgpu_nri.ledger.files import ContainerFiles
+from vgpu_nri.ledger.ledger import Ledger
 from vgpu_proto import nri
 from vgpu_state.errors import NotReady
 from vgpu_testkit.messages import Mentions
@@ -99,6 +102,7 @@ async def test_pods_start_without_dra_plugin_and_are_reported_later(attached, dr
     dra.faults = {CHECK: NotReady("starting")}
 
     assert await added_env(attached, request) == added
+    assert (await attached.call("StartContainer", start_with("void" if added else devices, handler))).code == 0
 
     dra.faults = {}
     reported = (await dra.wait_for(CHECK, len(dra.asked(CHECK)) + 1))[-1]
@@ -126,6 +130,32 @@ async def test_container_that_started_before_nri_plugin_is_reported(runtime: Run
     assert [(asked.devices, asked.is_too_late) for asked in dra.asked(CHECK)] == [("all", True)]
 
 
+async def test_container_that_keeps_its_gpus_is_reported_until_it_has_none(runtime, dra, virtual_time) -> None:
+    dra.keeps_gpus = True
+    env = (ALL, "NVIDIA_DRIVER_CAPABILITIES=utility")
+    await (await runtime.accept()).attach([messages.container("c" * 64, env=env, state=nri.CONTAINER_RUNNING)], [messages.pod()])
+    await virtual_time.advance(4)
+
+    dra.keeps_gpus = False
+    await virtual_time.advance(6)
+
+    assert [(asked.runtime_id, asked.only_monitors) for asked in dra.asked(CHECK)] == [("c" * 64, True)] * 3
+
+
+def test_next_instance_reports_what_its_predecessor_could_not(tmp_path) -> None:
+    first, second = (
+        UnclaimedGpus(runtime_id=letter * 64, pod=Pod(name="web"), container="main", devices="all", is_too_late=True)
+        for letter in "ab"
+    )
+    predecessor, successor = Ledger(ContainerFiles(tmp_path)), Ledger(ContainerFiles(tmp_path))
+    predecessor.unclaimed.add([first, second])
+    predecessor.unclaimed.remove(first)
+
+    successor.restore(session_id=7)
+
+    assert successor.unclaimed.due(0) == [second]
+
+
 def start_with(devices="all", handler="nvidia"):
     request = messages.start(env=(f"NVIDIA_VISIBLE_DEVICES={devices}",))
     request.pod.runtime_handler = handler
@@ -139,7 +169,7 @@ async def test_container_that_was_created_before_nri_plugin_does_not_start_with_
     answer = await (attached.call("StateChange", event) if as_event else attached.call("StartContainer", start_with()))
 
     assert answer.message == Mentions("train was created with GPUs that it has not requested", "starts without them")
-    assert [(asked.devices, asked.is_too_late) for asked in dra.asked(CHECK)] == [("all", False)]
+    assert [asked.is_too_late for asked in await dra.wait_for(CHECK, 2)] == [False, True]  # CRI-O starts it nevertheless
 
 
 @pytest.mark.parametrize("is_created_here", [True, False])

@@ -1,7 +1,7 @@
 """The values of this service: a container as the runtime describes it, and what dra-plugin wants to change in it."""
 
 from dataclasses import dataclass, field
-from enum import Enum, StrEnum
+from enum import Enum, StrEnum, auto
 
 from vgpu_state.container_abi import Mount
 
@@ -74,18 +74,28 @@ class VgpuContainer:
 class UnclaimedGpus:
     """A container without a claim, to which NVIDIA's runtime would give `devices`. A device plugin may have allocated them.
 
-    `is_too_late` means that the container has been created with them.
+    `is_too_late` means that the container has been created with them. `only_monitors` means that it needs only NVML.
     """
 
+    runtime_id: str
     pod: Pod
     container: str
     devices: str
+    only_monitors: bool = False
     is_too_late: bool = False
 
     @property
     def has_nvidia_runtime(self) -> bool:
         """Whether the pod has chosen NVIDIA's runtime. Other pods get GPUs only where that is the default."""
         return "nvidia" in self.pod.runtime_handler
+
+
+class Verdict(Enum):
+    """dra-plugin's decision about unclaimed GPUs. They are `KEPT` if they are denied, but the container still runs with them."""
+
+    ALLOWED = auto()
+    DENIED = auto()
+    KEPT = auto()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -103,7 +113,7 @@ class HookTarget:
     """The container that an NRI call is about.
 
     * `vgpu` describes it if it has a share: its environment has a grant. It is None if the runtime sent no environment.
-    * `with_gpus` describes it if it is about to run with whole GPUs or MIG devices: NVIDIA's device nodes, but no grant.
+    * `with_gpus` describes it if it is being created with whole GPUs or MIG devices: NVIDIA's device nodes, but no grant.
     * `unclaimed` describes it if it has neither, and its environment names GPUs.
     * `limit_env` has the environment variables on which a share's limits or the library's workarounds depend.
     """

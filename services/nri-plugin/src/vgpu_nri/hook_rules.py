@@ -67,6 +67,11 @@ def named_devices(env: Sequence[str]) -> str:
     return ALL_GPUS if ALL_GPUS in names else value[:_SHOWN_CHARACTERS]
 
 
+def only_monitors(env: Sequence[str]) -> bool:
+    """Whether the container requests only the driver's utilities from NVIDIA's runtime, as an exporter of metrics does."""
+    return len(env) <= MAX_ENV and "NVIDIA_DRIVER_CAPABILITIES=utility" in env
+
+
 def is_gpu_agent(mount_sources: Iterable[str], pod_uid: str) -> bool:
     """Whether the container mounts kubelet's sockets for devices from the host, as device plugins and dcgm-exporter do."""
     own = own_volumes(pod_uid)

@@ -13,7 +13,7 @@ from vgpu_daemon import backoff, memory
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.grpc import context
 from vgpu_daemon.grpc.status import PeerFailed
-from vgpu_nri.containers import SynchronizeReport
+from vgpu_nri.containers import SynchronizeReport, Verdict
 from vgpu_nri.ledger.ledger import Ledger
 from vgpu_nri.partitions_client import PartitionsClient
 from vgpu_nri.protocol.session import Session
@@ -33,6 +33,7 @@ class LeaseTiming:
     renew_s: float = 2.0
     first_retry_s: float = 0.2
     longest_retry_s: float = 0.8  # dra-plugin prepares no claim until an attempt succeeds
+    repeat_s: float = 300.0  # for a container that keeps its GPUs: `doctor` and `why` need its Event, which would expire
 
 
 class Lease:
@@ -101,16 +102,20 @@ class Lease:
         self._telemetry.undelivered.set(len(self._ledger.undelivered))
 
     async def _report_unclaimed(self) -> None:
-        waiting = self._ledger.unreported
-        for _ in range(min(len(waiting), _REPORTS_PER_RENEWAL)):
-            unclaimed = waiting.popleft()
+        waiting, now_s = self._ledger.unclaimed, asyncio.get_running_loop().time()
+        for unclaimed in waiting.due(now_s)[:_REPORTS_PER_RENEWAL]:
+            verdict = Verdict.DENIED
             try:
-                await self._partitions.allows_devices(unclaimed, deadline_s=_REPORT_S)
+                verdict = await self._partitions.validate_devices(unclaimed, deadline_s=_REPORT_S)
             except NotReady, PeerFailed:
-                waiting.append(unclaimed)
+                waiting.postpone(unclaimed, until_s=now_s)
                 break
             except VgpuError as exc:
                 _log.warning("report rejected", pod_uid=unclaimed.pod.uid, container=unclaimed.container, reason=str(exc))
+            if verdict is Verdict.KEPT:
+                waiting.postpone(unclaimed, until_s=now_s + self._pace.repeat_s)
+            else:
+                waiting.remove(unclaimed)
 
     def _log_report(self, report: SynchronizeReport, *, reported: int) -> None:
         unbound, drifted = len(report.unbound), len(report.drifted)

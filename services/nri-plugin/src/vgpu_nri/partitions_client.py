@@ -8,7 +8,7 @@ from google.protobuf.message import DecodeError, Message
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.grpc.status import PeerFailed
 from vgpu_nri import hook_rules
-from vgpu_nri.containers import Adjustment, Pod, Stage, SynchronizeReport, UnclaimedGpus, VgpuContainer
+from vgpu_nri.containers import Adjustment, Pod, Stage, SynchronizeReport, UnclaimedGpus, Verdict, VgpuContainer
 from vgpu_nri.protocol.session import Session
 from vgpu_proto import partitions
 from vgpu_state.container_abi import Mount
@@ -53,16 +53,23 @@ class PartitionsClient:
         request = partitions.CheckAllocationRequest(container=_encode(container))
         await self._call("CheckAllocation", request, partitions.CheckAllocationResponse, deadline_s=deadline_s)
 
-    async def allows_devices(self, unclaimed: UnclaimedGpus, *, deadline_s: float) -> bool:
-        """Whether the container has requested a GPU from a device plugin. If not, dra-plugin writes an Event on its pod."""
+    async def validate_devices(self, unclaimed: UnclaimedGpus, *, deadline_s: float) -> Verdict:
+        """Returns whether the container has requested a GPU from a device plugin.
+
+        If it has not, dra-plugin writes an Event on its pod, and may stop a container that is reported too late.
+        """
         request = partitions.CheckVisibleDevicesRequest(
+            runtime_id=unclaimed.runtime_id,
             pod=_encode_pod(unclaimed.pod),
             container=unclaimed.container,
             devices=unclaimed.devices,
+            only_monitors=unclaimed.only_monitors,
             is_too_late=unclaimed.is_too_late,
         )
         answer = await self._call("CheckVisibleDevices", request, partitions.CheckVisibleDevicesResponse, deadline_s=deadline_s)
-        return answer.are_allowed
+        if answer.are_allowed:
+            return Verdict.ALLOWED
+        return Verdict.KEPT if answer.are_kept else Verdict.DENIED
 
     async def record_start(
         self, container: VgpuContainer, *, unplaced_in: int | None, deadline_s: float, env: Iterable[tuple[str, str]]

@@ -17,7 +17,7 @@ from grpclib.const import Status
 
 from vgpu_daemon.grpc import context, status
 from vgpu_nri import hook_rules, telemetry, wire
-from vgpu_nri.containers import HookTarget, Stage, UnclaimedGpus, VgpuContainer
+from vgpu_nri.containers import HookTarget, Stage, UnclaimedGpus, Verdict, VgpuContainer
 from vgpu_nri.ledger.ledger import Ledger
 from vgpu_nri.ledger.node_runtime import NodeRuntime
 from vgpu_nri.partitions_client import PartitionsClient
@@ -42,7 +42,7 @@ _NOTHING_TO_DO = (
 
 
 _LABELS = {"CreateContainer": "create", "StartContainer": "start", "StopContainer": "stop", "RemoveContainer": "remove"}
-_MOST_CHECKED = 256  # A container starts right after its creation. One that is forgotten is only checked again.
+_MOST_ALLOWED = 256  # A container starts right after its creation. One that is forgotten is only checked again.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -105,7 +105,7 @@ class PluginService:
         self._boottime_ns = surroundings.boottime_ns
         self._notices = notices
         self._unconfirmed = surroundings.node_runtime  # None once the runtime has listed our pod
-        self._checked: deque[str] = deque(maxlen=_MOST_CHECKED)  # containers whose unclaimed GPUs were checked at creation
+        self._allowed: deque[str] = deque(maxlen=_MOST_ALLOWED)  # containers whose unclaimed GPUs were allowed at creation
         self._methods: dict[str, Callable[[bytes], _Done | _Pending]] = {
             "Configure": self._configure,
             "Synchronize": self._synchronize,
@@ -174,7 +174,7 @@ class PluginService:
         if self._unconfirmed and self._unconfirmed.pod_uid in part.pod_uids:
             self._unconfirmed.confirm(self._session)
             self._unconfirmed = None
-        self._ledger.unreported.extend(part.unclaimed)
+        self._ledger.unclaimed.add(part.unclaimed)
         if part.has_more:
             self._session.add_part(part.vgpus)
             return _Done(hook="synchronize", payload=wire.MORE_PARTS)
@@ -197,7 +197,7 @@ class PluginService:
             work = partial(self._check_allocation, subject.with_gpus)
             return _Pending(hook="create", call="CheckAllocation", subject=subject, work=work)
         if subject.unclaimed is not None:
-            work = partial(self._check_unclaimed, subject.runtime_id, subject.unclaimed)
+            work = partial(self._check_unclaimed, subject.unclaimed)
             return _Pending(hook="create", call="CheckVisibleDevices", subject=subject, work=work)
         if subject.vgpu is None:
             return _not_ours("create", subject)
@@ -216,35 +216,45 @@ class PluginService:
             hook="create", payload=wire.EMPTY, outcome=telemetry.NOT_OURS, runtime_id=container.runtime_id, reason=reason
         )
 
-    async def _check_unclaimed(self, runtime_id: str, unclaimed: UnclaimedGpus, deadline_s: float) -> _Done:
+    async def _check_unclaimed(self, unclaimed: UnclaimedGpus, deadline_s: float) -> _Done:
         """Removes the GPUs that a container names without having requested one."""
-        payload = wire.EMPTY if await self._allows_devices(unclaimed, deadline_s) else wire.WITHOUT_GPUS
-        self._checked.append(runtime_id)
-        return _Done(hook="create", payload=payload, outcome=telemetry.NOT_OURS, runtime_id=runtime_id)
+        is_allowed = await self._allows_devices(unclaimed, deadline_s)
+        if is_allowed is None:
+            is_allowed = unclaimed.devices != hook_rules.ALL_GPUS  # if so, its start is checked
+            if not is_allowed:
+                self._ledger.unclaimed.add([unclaimed])
+        elif is_allowed:
+            self._allowed.append(unclaimed.runtime_id)
+        payload = wire.EMPTY if is_allowed else wire.WITHOUT_GPUS
+        return _Done(hook="create", payload=payload, outcome=telemetry.NOT_OURS, runtime_id=unclaimed.runtime_id)
 
-    async def _check_late(self, runtime_id: str, unclaimed: UnclaimedGpus, deadline_s: float) -> _Done:
+    async def _check_late(self, unclaimed: UnclaimedGpus, deadline_s: float) -> _Done:
         """Rejects the start of such a container that was created without this check, as after a reboot."""
-        if not await self._allows_devices(unclaimed, deadline_s):
+        is_allowed = None
+        try:
+            is_allowed = await self._allows_devices(unclaimed, deadline_s)
+        finally:
+            if not is_allowed:  # CRI-O ignores a rejection
+                self._ledger.unclaimed.add([replace(unclaimed, is_too_late=True)])
+        if is_allowed is False:
             raise PreconditionFailed(
                 f"container {unclaimed.container} was created with GPUs that it has not requested, before this driver could "
                 "remove them; its next instance starts without them"
             )
-        return _Done(hook="start", payload=wire.EMPTY, outcome=telemetry.NOT_OURS, runtime_id=runtime_id)
+        return _Done(hook="start", payload=wire.EMPTY, outcome=telemetry.NOT_OURS, runtime_id=unclaimed.runtime_id)
 
-    async def _allows_devices(self, unclaimed: UnclaimedGpus, deadline_s: float) -> bool:
-        """Returns whether the container may have the GPUs that it names.
+    async def _allows_devices(self, unclaimed: UnclaimedGpus, deadline_s: float) -> bool | None:
+        """Returns whether the container may have the GPUs that it names, or None if dra-plugin cannot decide now.
 
-        Without dra-plugin, the value decides: a device plugin never writes `all`, and its pods must start. But such a pod may
-        have overridden the value. So `all` waits if NVIDIA's runtime was chosen, and only an ordinary pod starts without GPUs.
+        The value then decides: a device plugin never writes `all`, and its pods must start. But such a pod may have overridden
+        the value. So `all` waits if NVIDIA's runtime was chosen, and only an ordinary pod starts without GPUs.
         """
         try:
-            is_allowed = await self._partitions.allows_devices(unclaimed, deadline_s=deadline_s)
+            return await self._partitions.validate_devices(unclaimed, deadline_s=deadline_s) is Verdict.ALLOWED
         except VgpuError as exc:
-            is_allowed = unclaimed.devices != hook_rules.ALL_GPUS
-            if not is_allowed and unclaimed.has_nvidia_runtime:
+            if unclaimed.devices == hook_rules.ALL_GPUS and unclaimed.has_nvidia_runtime:
                 raise NotReady(f"cannot check whether {unclaimed.container} has requested a GPU; kubelet retries: {exc}") from exc
-            self._ledger.unreported.append(replace(unclaimed, is_too_late=is_allowed))
-        return is_allowed
+            return None
 
     async def _ensure(self, subject: HookTarget, container: VgpuContainer, deadline_s: float) -> _Done:
         self._ledger.expect(container.runtime_id)
@@ -261,12 +271,12 @@ class PluginService:
         self._session.admit_hook()
         if self._is_ours(subject):
             return _Pending(hook="start", call="RecordStart", subject=subject, work=partial(self._record_start, subject))
-        if subject.unclaimed is not None and subject.runtime_id not in self._checked:
+        if subject.unclaimed is not None and subject.runtime_id not in self._allowed:
             if subject.unclaimed.has_nvidia_runtime:
-                work = partial(self._check_late, subject.runtime_id, subject.unclaimed)
+                work = partial(self._check_late, subject.unclaimed)
                 return _Pending(hook="start", call="CheckVisibleDevices", subject=subject, work=work)
             # This is usually a CUDA image that gets no GPU, and a rejection would fail a pod that is never restarted.
-            self._ledger.unreported.append(replace(subject.unclaimed, is_too_late=True))
+            self._ledger.unclaimed.add([replace(subject.unclaimed, is_too_late=True)])
         return _not_ours("start", subject)
 
     async def _record_start(self, subject: HookTarget, deadline_s: float) -> _Done:

@@ -125,7 +125,10 @@ def decode_create(payload: bytes) -> HookTarget:
     request = _parse(nri.CreateContainerRequest, payload)
     if not _contains_any(payload, (*_ENV_MARKERS, _DEVICE_NODE)):
         return HookTarget(runtime_id=request.container.id, vgpu=None)
-    return _subject(request.container, request.pod)
+    subject = _subject(request.container, request.pod)
+    if subject.vgpu is None and _has_device_nodes(request.container) and not _is_privileged(request.container):
+        return replace(subject, with_gpus=_container(request.container, request.pod, [], ()))
+    return subject
 
 
 def decode_start(payload: bytes) -> HookTarget:
@@ -208,28 +211,35 @@ def _subject(container: nri.Container, pod: nri.PodSandbox) -> HookTarget:
     if len(container.env) > hook_rules.MAX_ENV and _GRANT in encoded:
         raise hook_rules.too_much_env(len(container.env), who=who)
     if not (entries := _grants(container, encoded)):
-        return _without_share(container, pod, encoded)
+        return HookTarget(runtime_id=container.id, vgpu=None, unclaimed=_unclaimed(container, pod, encoded))
     mountinfo.check_count(len(container.mounts), who=who)  # before they are converted
     vgpu = _container(container, pod, entries, container.mounts)
     return HookTarget(runtime_id=container.id, vgpu=vgpu, limit_env=hook_rules.limit_env(container.env))
-
-
-def _without_share(container: nri.Container, pod: nri.PodSandbox, encoded: bytes) -> HookTarget:
-    if _DEVICE_NODE in encoded and _DEVICE_NODE in container.linux.SerializeToString():
-        with_gpus = _container(container, pod, [], ())
-        if not hook_rules.allows_all_devices(with_gpus.device_rules):  # a privileged container has the GPUs of all claims
-            return HookTarget(runtime_id=container.id, vgpu=None, with_gpus=with_gpus)
-    return HookTarget(runtime_id=container.id, vgpu=None, unclaimed=_unclaimed(container, pod, encoded))
 
 
 def _unclaimed(container: nri.Container, pod: nri.PodSandbox, encoded: bytes) -> UnclaimedGpus | None:
     """None for a container with a claim too, because the claim's CDI spec sets the variable to `void`."""
     if not _contains_any(encoded, _GPU_VARIABLES) or not (devices := hook_rules.named_devices(container.env)):
         return None
-    is_privileged = hook_rules.allows_all_devices(map(_device_rule, container.linux.resources.devices))
-    if is_privileged or hook_rules.is_gpu_agent((mount.source for mount in container.mounts), pod.uid):
+    sources = (mount.source for mount in container.mounts)
+    if _has_device_nodes(container) or _is_privileged(container) or hook_rules.is_gpu_agent(sources, pod.uid):
         return None
-    return UnclaimedGpus(pod=_pod(pod), container=container.name, devices=devices)
+    return UnclaimedGpus(
+        runtime_id=container.id,
+        pod=_pod(pod),
+        container=container.name,
+        devices=devices,
+        only_monitors=hook_rules.only_monitors(container.env),
+    )
+
+
+def _has_device_nodes(container: nri.Container) -> bool:
+    return _DEVICE_NODE in container.linux.SerializeToString()
+
+
+def _is_privileged(container: nri.Container) -> bool:
+    """Such a container has the GPUs of all claims."""
+    return hook_rules.allows_all_devices(map(_device_rule, container.linux.resources.devices))
 
 
 def _pod(pod: nri.PodSandbox) -> Pod:

@@ -50,6 +50,7 @@ class FakePartitions:
         self.more_env: list[partitions.EnvVar] = []
         self.start_hook = ""
         self.has_plugin_gpu = False
+        self.keeps_gpus = False
         self._session = 0
         self._arrived = asyncio.Condition()
 
@@ -106,7 +107,7 @@ class FakePartitions:
         return partitions.CheckAllocationResponse()
 
     def _CheckVisibleDevices(self, _: object) -> partitions.CheckVisibleDevicesResponse:  # noqa: N802
-        return partitions.CheckVisibleDevicesResponse(are_allowed=self.has_plugin_gpu)
+        return partitions.CheckVisibleDevicesResponse(are_allowed=self.has_plugin_gpu, are_kept=self.keeps_gpus)
 
     def _RecordStart(self, _: partitions.RecordStartRequest) -> partitions.RecordStartResponse:  # noqa: N802
         return partitions.RecordStartResponse()

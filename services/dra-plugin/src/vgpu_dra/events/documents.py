@@ -13,7 +13,7 @@ from vgpu_kube import extension
 from vgpu_kube.pools import selection
 from vgpu_state.claims import ClaimRef, PodRef
 from vgpu_state.ids import NodeName
-from vgpu_state.objects import borrowing, foreign_state, overruns
+from vgpu_state.objects import borrowing, foreign_state, overruns, unrequested
 
 COMPONENT = "vgpu-dra-plugin"
 
@@ -29,7 +29,8 @@ class Reason(StrEnum):
     WHOLE_GPU_ALLOCATED = "VgpuWholeGpuAllocated"
     PARTITION_REFUSED = "VgpuPartitionRefused"
     START_REFUSED = "VgpuStartRefused"
-    GPU_NOT_REQUESTED = "VgpuGpuNotRequested"
+    GPU_NOT_REQUESTED = unrequested.REASON_NONE
+    GPU_WITHOUT_REQUEST = unrequested.REASON_KEPT
     UNPREPARED_IN_USE = "VgpuClaimUnpreparedInUse"
     STILL_IN_USE = "VgpuClaimStillInUse"
     STALE_ALLOCATION = "VgpuStaleAllocation"

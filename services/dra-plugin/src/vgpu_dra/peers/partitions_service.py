@@ -20,7 +20,7 @@ from vgpu_dra.partitions.values import AssignedPartition
 from vgpu_dra.peers import wire
 from vgpu_dra.peers.nri_lease import NriLease
 from vgpu_dra.peers.session_list import SessionList
-from vgpu_dra.peers.visible_devices import VisibleDevicesCheck
+from vgpu_dra.peers.visible_devices import Verdict, VisibleDevicesCheck
 from vgpu_dra.preconditions.runtime import Runtime
 from vgpu_gpus.edits import GPU_NODE
 from vgpu_proto import partitions
@@ -108,16 +108,12 @@ class PartitionsService:
     async def check_visible_devices(
         self, request: partitions.CheckVisibleDevicesRequest
     ) -> partitions.CheckVisibleDevicesResponse:
-        check = partial(
-            self._visible_devices.validate,
-            wire.pod_ref(request.pod),
-            request.container,
-            devices=request.devices,
-            runtime_handler=request.pod.runtime_handler,
-            is_too_late=request.is_too_late,
-        )
+        check = partial(self._visible_devices.validate, wire.named_gpus(request))
         log_fields = {"pod_uid": request.pod.uid, "container": request.container}
-        return partitions.CheckVisibleDevicesResponse(are_allowed=await self._calls.run("check_devices", log_fields, check))
+        verdict = await self._calls.run(
+            "check_devices", log_fields, check, found=lambda verdict: {"status": verdict.name.lower()}
+        )
+        return partitions.CheckVisibleDevicesResponse(are_allowed=verdict is Verdict.ALLOWED, are_kept=verdict is Verdict.KEPT)
 
     def _note_runtime(self, request: partitions.EnsurePartitionRequest | partitions.RenewSessionRequest) -> None:
         self._runtime = Runtime(name=request.runtime_name, version=request.runtime_version)

@@ -7,6 +7,7 @@ from vgpu_daemon.grpc import fields
 from vgpu_dra.partitions.policy.create_check import ContainerDeviceNode, ContainerFacts
 from vgpu_dra.partitions.policy.start_check import FinalSpec
 from vgpu_dra.partitions.values import AssignedPartition, ListedContainer, Registrant, SynchronizeResult
+from vgpu_dra.peers.visible_devices import NamedGpus
 from vgpu_proto import partitions, registrations
 from vgpu_state import grants, ids
 from vgpu_state.claims import PodRef
@@ -66,6 +67,22 @@ def pod_ref(message: partitions.Pod) -> PodRef:
         uid=ids.parse_pod_uid(message.uid),
         namespace=_bounded(message.namespace, "pod namespace"),
         name=_bounded(message.name, "pod name"),
+    )
+
+
+def named_gpus(request: partitions.CheckVisibleDevicesRequest) -> NamedGpus:
+    """Validates the request.
+
+    Raises:
+        MalformedInput: the pod's UID is malformed, or the ID of a container that is reported too late.
+    """
+    return NamedGpus(
+        pod=pod_ref(request.pod),
+        container=request.container,
+        devices=request.devices,
+        runtime_handler=request.pod.runtime_handler,
+        only_monitors=request.only_monitors,
+        created_as=ids.parse_runtime_id(request.runtime_id) if request.is_too_late else None,
     )
 
 

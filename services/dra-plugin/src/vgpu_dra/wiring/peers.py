@@ -23,6 +23,7 @@ from vgpu_dra.peers.nri_lease import NriLease
 from vgpu_dra.peers.partitions_service import PartitionsService
 from vgpu_dra.peers.registrations_service import RegistrationsService
 from vgpu_dra.peers.session_watch import SessionWatch
+from vgpu_dra.peers.unchecked_containers import UncheckedContainers
 from vgpu_dra.peers.visible_devices import VisibleDevicesCheck
 from vgpu_dra.startup_taint.policy import ServicesStatus
 from vgpu_dra.wiring.node_state import NodeState
@@ -43,12 +44,13 @@ class PeerServices:
         lender: Lender,
     ) -> None:
         self.lease = lease = NriLease(time.monotonic)
+        unchecked = UncheckedContainers(state.procfs, first_file=Path(config.agent.writer_lock))
         self.partitions = PartitionsService(
             state.synchronization,
             GrantConfirmer(kubelet, state.ledger, calls.metrics),
             calls,
             lease,
-            visible_devices=VisibleDevicesCheck(kubelet, calls.recorder),
+            visible_devices=VisibleDevicesCheck(kubelet, calls.recorder, unchecked),
             after_removal=state.housekeeping.empty_trash_soon,
             on_runtime=state.node.note_runtime,
             on_start=lender.notice_start,

@@ -31,6 +31,7 @@ class ContainerFiles:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
+        self.unclaimed = folder / ".unclaimed.json"  # see `ledger.unclaimed`
 
     def keep(self, container: VgpuContainer) -> None:
         """Stores a live container."""

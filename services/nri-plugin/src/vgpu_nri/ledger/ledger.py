@@ -5,7 +5,6 @@ grant, and it reports each stop and removal only once. The ledger outlives a ses
 dra-plugin's bindings, not the ledger, determine which container holds a partition.
 """
 
-from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -13,8 +12,9 @@ from types import MappingProxyType
 from typing import Any
 
 from vgpu_nri import hook_rules
-from vgpu_nri.containers import Stage, UnclaimedGpus, VgpuContainer
+from vgpu_nri.containers import Stage, VgpuContainer
 from vgpu_nri.ledger.files import ContainerFiles
+from vgpu_nri.ledger.unclaimed import UnclaimedContainers
 
 # Far more than a node's containers. The limit keeps the memory small if dra-plugin is unavailable for hours.
 MAX_TRACKED = 4096
@@ -30,10 +30,7 @@ class LiveContainer:
 
 
 class Ledger:
-    """The live vGPU containers, those that are being created or are stopped, and the undelivered releases, in order.
-
-    `unreported` has the containers with unclaimed GPUs that dra-plugin has not checked. Only Events depend on it.
-    """
+    """The live vGPU containers, those that are being created or are stopped, and the undelivered releases, in order."""
 
     def __init__(self, files: ContainerFiles) -> None:
         self._files = files
@@ -42,7 +39,7 @@ class Ledger:
         self._undelivered: dict[str, Stage] = {}
         self._sending: set[str] = set()
         self._start_errors: dict[str, str] = {}
-        self.unreported: deque[UnclaimedGpus] = deque(maxlen=MAX_TRACKED)
+        self.unclaimed = UnclaimedContainers(files.unclaimed)
 
     @property
     def live(self) -> Mapping[str, LiveContainer]:
@@ -54,6 +51,7 @@ class Ledger:
 
     def restore(self, *, session_id: int) -> None:
         """Loads the files of an earlier instance. `session_id` is the session that continues, or 0."""
+        self.unclaimed.restore()
         for container in self._files.live():
             self._live[container.runtime_id] = LiveContainer(container=container, session_id=session_id)
         for runtime_id, stage in self._files.undelivered():

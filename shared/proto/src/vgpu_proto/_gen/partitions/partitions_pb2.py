@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x10partitions.proto\x12\x12vgpu.partitions.v1\"L\n\x03Pod\x12\x0b\n\x03uid\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x17\n\x0fruntime_handler\x18\x04 \x01(\t\"#\n\x05Grant\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"K\n\x05Mount\x12\x13\n\x0b\x64\x65stination\x18\x01 \x01(\t\x12\x0e\n\x06source\x18\x02 \x01(\t\x12\x0c\n\x04type\x18\x03 \x01(\t\x12\x0f\n\x07options\x18\x04 \x03(\t\"B\n\x06\x44\x65vice\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0c\n\x04type\x18\x02 \x01(\t\x12\r\n\x05major\x18\x03 \x01(\x03\x12\r\n\x05minor\x18\x04 \x01(\x03\"%\n\x06\x45nvVar\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"\x94\x02\n\tContainer\x12\x12\n\nruntime_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x03pod\x18\x03 \x01(\x0b\x32\x17.vgpu.partitions.v1.Pod\x12)\n\x06grants\x18\x04 \x03(\x0b\x32\x19.vgpu.partitions.v1.Grant\x12)\n\x06mounts\x18\x05 \x03(\x0b\x32\x19.vgpu.partitions.v1.Mount\x12+\n\x07\x64\x65vices\x18\x06 \x03(\x0b\x32\x1a.vgpu.partitions.v1.Device\x12\x1a\n\x12\x61llows_all_devices\x18\x07 \x01(\x08\x12\x13\n\x0b\x63group_path\x18\x08 \x01(\t\x12\x0b\n\x03pid\x18\t \x01(\r\"\x8a\x01\n\x16\x45nsurePartitionRequest\x12\x0f\n\x07session\x18\x01 \x01(\x04\x12\x30\n\tcontainer\x18\x02 \x01(\x0b\x32\x1d.vgpu.partitions.v1.Container\x12\x14\n\x0cruntime_name\x18\x03 \x01(\t\x12\x17\n\x0fruntime_version\x18\x04 \x01(\t\"\xa7\x01\n\x17\x45nsurePartitionResponse\x12)\n\x06mounts\x18\x01 \x03(\x0b\x32\x19.vgpu.partitions.v1.Mount\x12\'\n\x03\x65nv\x18\x02 \x03(\x0b\x32\x1a.vgpu.partitions.v1.EnvVar\x12\x11\n\tclaim_uid\x18\x03 \x01(\t\x12\x11\n\tpartition\x18\x04 \x01(\t\x12\x12\n\nstart_hook\x18\x05 \x01(\t\"J\n\x16\x43heckAllocationRequest\x12\x30\n\tcontainer\x18\x01 \x01(\x0b\x32\x1d.vgpu.partitions.v1.Container\"\x19\n\x17\x43heckAllocationResponse\"{\n\x1a\x43heckVisibleDevicesRequest\x12$\n\x03pod\x18\x01 \x01(\x0b\x32\x17.vgpu.partitions.v1.Pod\x12\x11\n\tcontainer\x18\x02 \x01(\t\x12\x0f\n\x07\x64\x65vices\x18\x03 \x01(\t\x12\x13\n\x0bis_too_late\x18\x04 \x01(\x08\"2\n\x1b\x43heckVisibleDevicesResponse\x12\x13\n\x0b\x61re_allowed\x18\x01 \x01(\x08\"\xab\x01\n\x12RecordStartRequest\x12\x12\n\nruntime_id\x18\x01 \x01(\t\x12\x0b\n\x03pid\x18\x02 \x01(\r\x12\x0f\n\x07session\x18\x03 \x01(\x04\x12\x30\n\tcontainer\x18\x04 \x01(\x0b\x32\x1d.vgpu.partitions.v1.Container\x12\x31\n\nfinal_spec\x18\x05 \x01(\x0b\x32\x1d.vgpu.partitions.v1.FinalSpec\"\x93\x01\n\tFinalSpec\x12\x30\n\tcontainer\x18\x01 \x01(\x0b\x32\x1d.vgpu.partitions.v1.Container\x12\'\n\x03\x65nv\x18\x02 \x03(\x0b\x32\x1a.vgpu.partitions.v1.EnvVar\x12+\n\x07\x61llowed\x18\x03 \x03(\x0b\x32\x1a.vgpu.partitions.v1.Device\"\x15\n\x13RecordStartResponse\"\xbe\x01\n\x17ReleasePartitionRequest\x12\x12\n\nruntime_id\x18\x01 \x01(\t\x12@\n\x05stage\x18\x02 \x01(\x0e\x32\x31.vgpu.partitions.v1.ReleasePartitionRequest.Stage\x12\x13\n\x0bstart_error\x18\x03 \x01(\t\"8\n\x05Stage\x12\x15\n\x11STAGE_UNSPECIFIED\x10\x00\x12\x0b\n\x07STOPPED\x10\x01\x12\x0b\n\x07REMOVED\x10\x02\"\x1a\n\x18ReleasePartitionResponse\"{\n\x12SynchronizeRequest\x12\x0f\n\x07session\x18\x01 \x01(\x04\x12\x31\n\ncontainers\x18\x02 \x03(\x0b\x32\x1d.vgpu.partitions.v1.Container\x12\x13\n\x0bsent_before\x18\x03 \x01(\r\x12\x0c\n\x04more\x18\x04 \x01(\x08\"m\n\x13SynchronizeResponse\x12\x1b\n\x13unbound_runtime_ids\x18\x01 \x03(\t\x12\x1b\n\x13\x64rifted_runtime_ids\x18\x02 \x03(\t\x12\x1c\n\x14released_runtime_ids\x18\x03 \x03(\t\"q\n\x13RenewSessionRequest\x12\x0f\n\x07session\x18\x01 \x01(\x04\x12\x14\n\x0cruntime_name\x18\x02 \x01(\t\x12\x17\n\x0fruntime_version\x18\x03 \x01(\t\x12\x1a\n\x12synchronized_since\x18\x04 \x01(\x04\"(\n\x14RenewSessionResponse\x12\x10\n\x08is_known\x18\x01 \x01(\x08\x32\xee\x05\n\nPartitions\x12j\n\x0f\x45nsurePartition\x12*.vgpu.partitions.v1.EnsurePartitionRequest\x1a+.vgpu.partitions.v1.EnsurePartitionResponse\x12j\n\x0f\x43heckAllocation\x12*.vgpu.partitions.v1.CheckAllocationRequest\x1a+.vgpu.partitions.v1.CheckAllocationResponse\x12v\n\x13\x43heckVisibleDevices\x12..vgpu.partitions.v1.CheckVisibleDevicesRequest\x1a/.vgpu.partitions.v1.CheckVisibleDevicesResponse\x12^\n\x0bRecordStart\x12&.vgpu.partitions.v1.RecordStartRequest\x1a\'.vgpu.partitions.v1.RecordStartResponse\x12m\n\x10ReleasePartition\x12+.vgpu.partitions.v1.ReleasePartitionRequest\x1a,.vgpu.partitions.v1.ReleasePartitionResponse\x12^\n\x0bSynchronize\x12&.vgpu.partitions.v1.SynchronizeRequest\x1a\'.vgpu.partitions.v1.SynchronizeResponse\x12\x61\n\x0cRenewSession\x12\'.vgpu.partitions.v1.RenewSessionRequest\x1a(.vgpu.partitions.v1.RenewSessionResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x10partitions.proto\x12\x12vgpu.partitions.v1\"L\n\x03Pod\x12\x0b\n\x03uid\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x17\n\x0fruntime_handler\x18\x04 \x01(\t\"#\n\x05Grant\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"K\n\x05Mount\x12\x13\n\x0b\x64\x65stination\x18\x01 \x01(\t\x12\x0e\n\x06source\x18\x02 \x01(\t\x12\x0c\n\x04type\x18\x03 \x01(\t\x12\x0f\n\x07options\x18\x04 \x03(\t\"B\n\x06\x44\x65vice\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0c\n\x04type\x18\x02 \x01(\t\x12\r\n\x05major\x18\x03 \x01(\x03\x12\r\n\x05minor\x18\x04 \x01(\x03\"%\n\x06\x45nvVar\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"\x94\x02\n\tContainer\x12\x12\n\nruntime_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x03pod\x18\x03 \x01(\x0b\x32\x17.vgpu.partitions.v1.Pod\x12)\n\x06grants\x18\x04 \x03(\x0b\x32\x19.vgpu.partitions.v1.Grant\x12)\n\x06mounts\x18\x05 \x03(\x0b\x32\x19.vgpu.partitions.v1.Mount\x12+\n\x07\x64\x65vices\x18\x06 \x03(\x0b\x32\x1a.vgpu.partitions.v1.Device\x12\x1a\n\x12\x61llows_all_devices\x18\x07 \x01(\x08\x12\x13\n\x0b\x63group_path\x18\x08 \x01(\t\x12\x0b\n\x03pid\x18\t \x01(\r\"\x8a\x01\n\x16\x45nsurePartitionRequest\x12\x0f\n\x07session\x18\x01 \x01(\x04\x12\x30\n\tcontainer\x18\x02 \x01(\x0b\x32\x1d.vgpu.partitions.v1.Container\x12\x14\n\x0cruntime_name\x18\x03 \x01(\t\x12\x17\n\x0fruntime_version\x18\x04 \x01(\t\"\xa7\x01\n\x17\x45nsurePartitionResponse\x12)\n\x06mounts\x18\x01 \x03(\x0b\x32\x19.vgpu.partitions.v1.Mount\x12\'\n\x03\x65nv\x18\x02 \x03(\x0b\x32\x1a.vgpu.partitions.v1.EnvVar\x12\x11\n\tclaim_uid\x18\x03 \x01(\t\x12\x11\n\tpartition\x18\x04 \x01(\t\x12\x12\n\nstart_hook\x18\x05 \x01(\t\"J\n\x16\x43heckAllocationRequest\x12\x30\n\tcontainer\x18\x01 \x01(\x0b\x32\x1d.vgpu.partitions.v1.Container\"\x19\n\x17\x43heckAllocationResponse\"\xa6\x01\n\x1a\x43heckVisibleDevicesRequest\x12$\n\x03pod\x18\x01 \x01(\x0b\x32\x17.vgpu.partitions.v1.Pod\x12\x11\n\tcontainer\x18\x02 \x01(\t\x12\x0f\n\x07\x64\x65vices\x18\x03 \x01(\t\x12\x13\n\x0bis_too_late\x18\x04 \x01(\x08\x12\x12\n\nruntime_id\x18\x05 \x01(\t\x12\x15\n\ronly_monitors\x18\x06 \x01(\x08\"D\n\x1b\x43heckVisibleDevicesResponse\x12\x13\n\x0b\x61re_allowed\x18\x01 \x01(\x08\x12\x10\n\x08\x61re_kept\x18\x02 \x01(\x08\"\xab\x01\n\x12RecordStartRequest\x12\x12\n\nruntime_id\x18\x01 \x01(\t\x12\x0b\n\x03pid\x18\x02 \x01(\r\x12\x0f\n\x07session\x18\x03 \x01(\x04\x12\x30\n\tcontainer\x18\x04 \x01(\x0b\x32\x1d.vgpu.partitions.v1.Container\x12\x31\n\nfinal_spec\x18\x05 \x01(\x0b\x32\x1d.vgpu.partitions.v1.FinalSpec\"\x93\x01\n\tFinalSpec\x12\x30\n\tcontainer\x18\x01 \x01(\x0b\x32\x1d.vgpu.partitions.v1.Container\x12\'\n\x03\x65nv\x18\x02 \x03(\x0b\x32\x1a.vgpu.partitions.v1.EnvVar\x12+\n\x07\x61llowed\x18\x03 \x03(\x0b\x32\x1a.vgpu.partitions.v1.Device\"\x15\n\x13RecordStartResponse\"\xbe\x01\n\x17ReleasePartitionRequest\x12\x12\n\nruntime_id\x18\x01 \x01(\t\x12@\n\x05stage\x18\x02 \x01(\x0e\x32\x31.vgpu.partitions.v1.ReleasePartitionRequest.Stage\x12\x13\n\x0bstart_error\x18\x03 \x01(\t\"8\n\x05Stage\x12\x15\n\x11STAGE_UNSPECIFIED\x10\x00\x12\x0b\n\x07STOPPED\x10\x01\x12\x0b\n\x07REMOVED\x10\x02\"\x1a\n\x18ReleasePartitionResponse\"{\n\x12SynchronizeRequest\x12\x0f\n\x07session\x18\x01 \x01(\x04\x12\x31\n\ncontainers\x18\x02 \x03(\x0b\x32\x1d.vgpu.partitions.v1.Container\x12\x13\n\x0bsent_before\x18\x03 \x01(\r\x12\x0c\n\x04more\x18\x04 \x01(\x08\"m\n\x13SynchronizeResponse\x12\x1b\n\x13unbound_runtime_ids\x18\x01 \x03(\t\x12\x1b\n\x13\x64rifted_runtime_ids\x18\x02 \x03(\t\x12\x1c\n\x14released_runtime_ids\x18\x03 \x03(\t\"q\n\x13RenewSessionRequest\x12\x0f\n\x07session\x18\x01 \x01(\x04\x12\x14\n\x0cruntime_name\x18\x02 \x01(\t\x12\x17\n\x0fruntime_version\x18\x03 \x01(\t\x12\x1a\n\x12synchronized_since\x18\x04 \x01(\x04\"(\n\x14RenewSessionResponse\x12\x10\n\x08is_known\x18\x01 \x01(\x08\x32\xee\x05\n\nPartitions\x12j\n\x0f\x45nsurePartition\x12*.vgpu.partitions.v1.EnsurePartitionRequest\x1a+.vgpu.partitions.v1.EnsurePartitionResponse\x12j\n\x0f\x43heckAllocation\x12*.vgpu.partitions.v1.CheckAllocationRequest\x1a+.vgpu.partitions.v1.CheckAllocationResponse\x12v\n\x13\x43heckVisibleDevices\x12..vgpu.partitions.v1.CheckVisibleDevicesRequest\x1a/.vgpu.partitions.v1.CheckVisibleDevicesResponse\x12^\n\x0bRecordStart\x12&.vgpu.partitions.v1.RecordStartRequest\x1a\'.vgpu.partitions.v1.RecordStartResponse\x12m\n\x10ReleasePartition\x12+.vgpu.partitions.v1.ReleasePartitionRequest\x1a,.vgpu.partitions.v1.ReleasePartitionResponse\x12^\n\x0bSynchronize\x12&.vgpu.partitions.v1.SynchronizeRequest\x1a\'.vgpu.partitions.v1.SynchronizeResponse\x12\x61\n\x0cRenewSession\x12\'.vgpu.partitions.v1.RenewSessionRequest\x1a(.vgpu.partitions.v1.RenewSessionResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -51,30 +51,30 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CHECKALLOCATIONREQUEST']._serialized_end=1003
   _globals['_CHECKALLOCATIONRESPONSE']._serialized_start=1005
   _globals['_CHECKALLOCATIONRESPONSE']._serialized_end=1030
-  _globals['_CHECKVISIBLEDEVICESREQUEST']._serialized_start=1032
-  _globals['_CHECKVISIBLEDEVICESREQUEST']._serialized_end=1155
-  _globals['_CHECKVISIBLEDEVICESRESPONSE']._serialized_start=1157
-  _globals['_CHECKVISIBLEDEVICESRESPONSE']._serialized_end=1207
-  _globals['_RECORDSTARTREQUEST']._serialized_start=1210
-  _globals['_RECORDSTARTREQUEST']._serialized_end=1381
-  _globals['_FINALSPEC']._serialized_start=1384
-  _globals['_FINALSPEC']._serialized_end=1531
-  _globals['_RECORDSTARTRESPONSE']._serialized_start=1533
-  _globals['_RECORDSTARTRESPONSE']._serialized_end=1554
-  _globals['_RELEASEPARTITIONREQUEST']._serialized_start=1557
-  _globals['_RELEASEPARTITIONREQUEST']._serialized_end=1747
-  _globals['_RELEASEPARTITIONREQUEST_STAGE']._serialized_start=1691
-  _globals['_RELEASEPARTITIONREQUEST_STAGE']._serialized_end=1747
-  _globals['_RELEASEPARTITIONRESPONSE']._serialized_start=1749
-  _globals['_RELEASEPARTITIONRESPONSE']._serialized_end=1775
-  _globals['_SYNCHRONIZEREQUEST']._serialized_start=1777
-  _globals['_SYNCHRONIZEREQUEST']._serialized_end=1900
-  _globals['_SYNCHRONIZERESPONSE']._serialized_start=1902
-  _globals['_SYNCHRONIZERESPONSE']._serialized_end=2011
-  _globals['_RENEWSESSIONREQUEST']._serialized_start=2013
-  _globals['_RENEWSESSIONREQUEST']._serialized_end=2126
-  _globals['_RENEWSESSIONRESPONSE']._serialized_start=2128
-  _globals['_RENEWSESSIONRESPONSE']._serialized_end=2168
-  _globals['_PARTITIONS']._serialized_start=2171
-  _globals['_PARTITIONS']._serialized_end=2921
+  _globals['_CHECKVISIBLEDEVICESREQUEST']._serialized_start=1033
+  _globals['_CHECKVISIBLEDEVICESREQUEST']._serialized_end=1199
+  _globals['_CHECKVISIBLEDEVICESRESPONSE']._serialized_start=1201
+  _globals['_CHECKVISIBLEDEVICESRESPONSE']._serialized_end=1269
+  _globals['_RECORDSTARTREQUEST']._serialized_start=1272
+  _globals['_RECORDSTARTREQUEST']._serialized_end=1443
+  _globals['_FINALSPEC']._serialized_start=1446
+  _globals['_FINALSPEC']._serialized_end=1593
+  _globals['_RECORDSTARTRESPONSE']._serialized_start=1595
+  _globals['_RECORDSTARTRESPONSE']._serialized_end=1616
+  _globals['_RELEASEPARTITIONREQUEST']._serialized_start=1619
+  _globals['_RELEASEPARTITIONREQUEST']._serialized_end=1809
+  _globals['_RELEASEPARTITIONREQUEST_STAGE']._serialized_start=1753
+  _globals['_RELEASEPARTITIONREQUEST_STAGE']._serialized_end=1809
+  _globals['_RELEASEPARTITIONRESPONSE']._serialized_start=1811
+  _globals['_RELEASEPARTITIONRESPONSE']._serialized_end=1837
+  _globals['_SYNCHRONIZEREQUEST']._serialized_start=1839
+  _globals['_SYNCHRONIZEREQUEST']._serialized_end=1962
+  _globals['_SYNCHRONIZERESPONSE']._serialized_start=1964
+  _globals['_SYNCHRONIZERESPONSE']._serialized_end=2073
+  _globals['_RENEWSESSIONREQUEST']._serialized_start=2075
+  _globals['_RENEWSESSIONREQUEST']._serialized_end=2188
+  _globals['_RENEWSESSIONRESPONSE']._serialized_start=2190
+  _globals['_RENEWSESSIONRESPONSE']._serialized_end=2230
+  _globals['_PARTITIONS']._serialized_start=2233
+  _globals['_PARTITIONS']._serialized_end=2983
 # @@protoc_insertion_point(module_scope)

@@ -118,22 +118,28 @@ class CheckAllocationResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class CheckVisibleDevicesRequest(_message.Message):
-    __slots__ = ("pod", "container", "devices", "is_too_late")
+    __slots__ = ("pod", "container", "devices", "is_too_late", "runtime_id", "only_monitors")
     POD_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
     DEVICES_FIELD_NUMBER: _ClassVar[int]
     IS_TOO_LATE_FIELD_NUMBER: _ClassVar[int]
+    RUNTIME_ID_FIELD_NUMBER: _ClassVar[int]
+    ONLY_MONITORS_FIELD_NUMBER: _ClassVar[int]
     pod: Pod
     container: str
     devices: str
     is_too_late: bool
-    def __init__(self, pod: _Optional[_Union[Pod, _Mapping]] = ..., container: _Optional[str] = ..., devices: _Optional[str] = ..., is_too_late: _Optional[bool] = ...) -> None: ...
+    runtime_id: str
+    only_monitors: bool
+    def __init__(self, pod: _Optional[_Union[Pod, _Mapping]] = ..., container: _Optional[str] = ..., devices: _Optional[str] = ..., is_too_late: _Optional[bool] = ..., runtime_id: _Optional[str] = ..., only_monitors: _Optional[bool] = ...) -> None: ...
 
 class CheckVisibleDevicesResponse(_message.Message):
-    __slots__ = ("are_allowed",)
+    __slots__ = ("are_allowed", "are_kept")
     ARE_ALLOWED_FIELD_NUMBER: _ClassVar[int]
+    ARE_KEPT_FIELD_NUMBER: _ClassVar[int]
     are_allowed: bool
-    def __init__(self, are_allowed: _Optional[bool] = ...) -> None: ...
+    are_kept: bool
+    def __init__(self, are_allowed: _Optional[bool] = ..., are_kept: _Optional[bool] = ...) -> None: ...
 
 class RecordStartRequest(_message.Message):
     __slots__ = ("runtime_id", "pid", "session", "container", "final_spec")
