@@ -1,11 +1,13 @@
 """With NVIDIA's real runtime, only a request gives a container a GPU, except to an agent of the node."""
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import is_ready
 from vgpu_simulator.cluster.vgpu.rollout import LABEL, import_images, kubectl
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit import manual, policies
@@ -21,7 +23,7 @@ from vgpu_testkit.used_machine.scene import IMAGE, NODE, RTX_2070, UsedMachine
 SHARE = {"resources": {"limits": {"manager.nvidia.com/memory": "1Gi"}}}
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def node(containerd_program: Path, native: Path) -> Iterator[OneNode]:
     with running_node(containerd_program, native, UsedMachine()) as running:
         cluster = running.cluster
@@ -30,6 +32,8 @@ def node(containerd_program: Path, native: Path) -> Iterator[OneNode]:
         import_images(cluster.machine)
         for name in running.images():  # this node's kubelet deletes unused images
             running.ctr("images", "label", name, "io.cri-containerd.pinned=pinned")
+        installed.apply(running, [_pod("older", _container(), nodeName=NODE)])
+        running.wait_ready("older")
         kubectl(cluster, "label", "node", NODE, LABEL)
         values = (SIMULATED_NODE, "--set=platform=generic,sharesOnly=true,webhook.replicas=1")
         Release(cluster, 3).helm("install", CHART, "--create-namespace", "--wait", "--timeout=10m", *values)
@@ -51,6 +55,62 @@ def test_only_a_share_and_an_agent_see_the_gpu(node: OneNode) -> None:
     kubectl(cluster, "wait", "pod/forgotten", "--for=condition=PodScheduled=false", "--timeout=2m")
     told = "/api/v1/namespaces/default/events?fieldSelector=reason=VgpuGpuNotRequested,involvedObject.name=pinned"
     cluster.api.wait_for(told, lambda events: events["items"])
+
+
+@pytest.mark.timeout(900)
+def test_exporter_sees_the_gpu_once_it_follows_the_advice(node: OneNode) -> None:
+    """The DaemonSet has the shape of nvidia_gpu_exporter's chart."""
+    main = _container(securityContext={"runAsUser": 65534, "capabilities": {"drop": ["ALL"]}})
+    main["env"].append({"name": "NVIDIA_DRIVER_CAPABILITIES", "value": "utility"})
+
+    warning = policies.run_kubectl(node.cluster, _daemon_set("blind", main), "create").stderr
+    node.wait_ready("blind")
+    why = _wait_for_output(node, f"kubectl vgpu why {_name(node, 'blind')}", "VgpuGpuNotRequested")
+    (path,) = {re.search(r"mount the hostPath (\S+) into it", advice)[1] for advice in (warning, why)}
+    mount, volume = {"name": "v", "mountPath": path, "readOnly": True}, {"name": "v", "hostPath": {"path": path}}
+    installed.apply(node, [_daemon_set("advised", main | {"volumeMounts": [mount]}, volumes=[volume])])
+
+    node.wait_ready("advised")
+    assert _with_gpus(node, _name(node, "blind"), _name(node, "advised")) == [_name(node, "advised")]
+    assert "4Gi" not in warning + why
+
+
+@pytest.mark.timeout(900)
+def test_container_that_starts_before_our_pod_loses_its_gpus_or_is_reported(node: OneNode) -> None:
+    """dra-plugin cannot signal another user's process. The pod `older` has run since before the installation."""
+    cluster, user = node.cluster, {"securityContext": {"runAsUser": 1000}}
+    kubectl(cluster, "label", "node", NODE, f"{LABEL.partition('=')[0]}-")
+    node.shell("kubectl wait --for=delete pod -n vgpu-manager -l app.kubernetes.io/component=node --timeout=3m")
+    installed.apply(node, [_pod("early", _container(), nodeName=NODE), _pod("user", _container(**user), nodeName=NODE)])
+    node.wait_ready("early", "user")
+    assert _with_gpus(node, "early", "user", "older") == ["early", "user", "older"]
+
+    cluster.containerd.restart()
+    kubectl(cluster, "label", "node", NODE, LABEL)
+
+    wait_until(lambda: _restarts(node, "early") and is_ready(node.pods()["early"]), "early has restarted", timeout_s=240)
+    assert _with_gpus(node, "early", "user", "older") == ["user", "older"]
+    assert [_restarts(node, name) for name in ("early", "user", "older")] == [1, 0, 0]
+    for name in ("user", "older"):
+        why = _wait_for_output(node, f"kubectl vgpu why {name}", "without a request and without limits")
+        assert "gets none" not in why
+    assert "default/early" not in _wait_for_output(node, "kubectl vgpu doctor", "default/older/main, default/user/main")
+
+
+def _wait_for_output(node: OneNode, command: str, text: str) -> str:
+    def read() -> str:
+        return " ".join(node.shell(f"{command} || true").split())
+
+    wait_until(lambda: text in read(), f"`{command}` prints {text}", timeout_s=120)
+    return read()
+
+
+def _name(node: OneNode, app: str) -> str:
+    return node.pods()[app]["metadata"]["name"]
+
+
+def _restarts(node: OneNode, name: str) -> int:
+    return node.pods()[name]["status"]["containerStatuses"][0]["restartCount"]
 
 
 def _with_gpus(node: OneNode, *names: str) -> list[str]:
@@ -76,6 +136,12 @@ def _container(name: str = "main", *, devices: str = "all", **fields: object) ->
 def _pod(name: str, *containers: Object, **spec: object) -> Object:
     spec |= {"runtimeClassName": "nvidia", "terminationGracePeriodSeconds": 1, "containers": containers}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+
+
+def _daemon_set(name: str, container: Object, **spec: object) -> Object:
+    template = {"metadata": {"labels": {"app": name}}, "spec": _pod(name, container, **spec)["spec"]}
+    spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
+    return {"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": name}, "spec": spec}
 
 
 def _llm() -> Object:

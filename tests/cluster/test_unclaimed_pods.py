@@ -13,6 +13,7 @@ from vgpu_testkit.messages import Mentions
 
 _CLASSES = "/apis/node.k8s.io/v1/runtimeclasses"
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+_MARK = "vgpu-manager/no-gpu-request"
 _LINE = "manager.nvidia.com/memory: 4Gi"
 # Our nodes have both labels, and are in zone a or have more than four GPUs.
 _TERMS = [
@@ -120,7 +121,52 @@ def test_pod_keeps_its_own_affinity_and_a_copy_gets_no_second_one(cluster: Clust
     stored = cluster.api.create(f"{PODS}?dryRun=All", pod)
 
     assert _terms(cluster, pod) == _terms(cluster, stored) == expected
-    assert stored["metadata"]["annotations"] == {"vgpu-manager/no-gpu-request": Mentions(_LINE)}
+    assert stored["metadata"]["annotations"] == {_MARK: Mentions(_LINE)}
+
+
+@pytest.mark.parametrize("command", ["apply", "apply --server-side", "replace"])
+def test_manifest_can_be_applied_again_but_its_affinity_cannot_change(cluster: Cluster, command: str) -> None:
+    def manifest(*terms: Object) -> Object:
+        affinity = {"affinity": {"nodeAffinity": {_REQUIRED: {"nodeSelectorTerms": terms}}}} if terms else {}
+        # `kubectl replace` fails for any pod whose manifest lacks what Kubernetes has added.
+        added = {"serviceAccountName": "default", "automountServiceAccountToken": False, "tolerations": [{"operator": "Exists"}]}
+        return _pod(spec=added | affinity)
+
+    def apply(pod: Object) -> str:
+        done = policies.run_kubectl(cluster, pod, *command.split(), "--validate=false")
+        return done.stderr if done.returncode else ""
+
+    by_name = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["b"]}]}
+    for pod in (manifest(), manifest(*_TERMS, by_name)):
+        policies.run_kubectl(cluster, pod, *command.replace("replace", "create").split(), "--validate=false").check_returncode()
+        try:
+            stored = cluster.api.get(f"{PODS}/class-only")
+            errors = [apply(pod), apply(pod), apply(manifest(_TERMS[0]))]
+            after = cluster.api.get(f"{PODS}/class-only")
+        finally:
+            cluster.api.delete(f"{PODS}/class-only")
+
+        assert errors == ["", "", Mentions("pod updates may not change fields")]
+        assert (after["spec"], _MARK in after["metadata"]["annotations"]) == (stored["spec"], True)
+
+
+def test_exporter_is_told_to_mount_a_directory_and_not_to_take_a_share(cluster: Cluster) -> None:
+    def daemon_set(pod: Object) -> Object:
+        labels = {"app": "exporter"}
+        spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod["spec"]}}
+        return {"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": "exporter"}, "spec": spec}
+
+    env = [*_variable("all"), {"name": "NVIDIA_DRIVER_CAPABILITIES", "value": "utility"}]
+    share = {"limits": {"manager.nvidia.com/memory": "4Gi"}}
+    sidecar = {"initContainers": [{"name": "metrics", "image": "any", "restartPolicy": "Always", "env": env}]}
+    blind = [_pod(env=env), _pod(env=env, resources=share), _pod(resources=share, spec=sidecar)]
+    advised = _pod(env=env, spec={"volumes": [{"name": "v", "hostPath": {"path": "/var/lib/kubelet/pod-resources"}}]})
+
+    warnings = [_warnings(cluster, daemon_set(pod)) for pod in blind]
+
+    assert warnings == [Mentions("mount the hostPath /var/lib/kubelet/pod-resources into it, and request no share")] * 3
+    assert [warning for warning in warnings if _LINE in warning] == []
+    assert _warnings(cluster, daemon_set(advised)) == ""
 
 
 def test_author_is_told_which_line_to_add(cluster: Cluster) -> None:

@@ -46,11 +46,25 @@ spec:
         variables.containers.exists(container, container.?securityContext.?privileged.orValue(false)) ||
         variables.pod.spec.?volumes.orValue([]).exists(volume,
         volume.?hostPath.?path.orValue('').matches('/(pod-resources|device-plugins)(/kubelet[.]sock)?/?$'))
+    # nri-plugin recognizes an exporter of metrics in the same way. vgpu_state.objects.unrequested has the same advice.
+    - name: monitors
+      expression: >-
+        variables.containers.filter(container,
+        container.?env.orValue([]).exists(entry, entry.name == 'NVIDIA_DRIVER_CAPABILITIES' && entry.?value.orValue('') == 'utility'))
   validations:
-    - expression: "!variables.wouldGetGpus || variables.requestsGpus || variables.isAgent"
+    - expression: "!variables.wouldGetGpus || variables.requestsGpus || variables.isAgent || variables.monitors.size() > 0"
       message: >-
         this pod relies on NVIDIA's runtime but requests no GPU, so on the nodes that share GPUs it is not scheduled or gets none; add
-        `manager.nvidia.com/memory: 4Gi` to resources.limits, or remove runtimeClassName if it needs no GPU
+        `manager.nvidia.com/memory: 4Gi` to resources.limits, or mount the hostPath /var/lib/kubelet/pod-resources if it only monitors
+        the GPUs, or remove runtimeClassName if it needs no GPU
+    # Also beside a share, and with one. A container with a claim or a device plugin's GPU sees what it has requested.
+    - expression: >-
+        variables.isAgent || variables.monitors.all(container, container.?resources.?claims.orValue([]).size() > 0 ||
+        container.?resources.?limits.orValue({}).exists(name, name.startsWith('nvidia.com/')))
+      messageExpression: >-
+        'container ' + variables.monitors[0].name + ' seems to monitor the GPUs, but cannot see them all on the nodes that share GPUs; ' +
+        'mount the hostPath /var/lib/kubelet/pod-resources into it, and request no share, which sees only its own usage: ' +
+        'docs/operate/security.md#gpus-without-a-claim'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -35,17 +35,19 @@ spec:
   paramKind: {apiVersion: node.k8s.io/v1, kind: RuntimeClass}
   matchConstraints:
     resourceRules:
-      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE]}
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE, UPDATE]}
     namespaceSelector:
       matchExpressions:
         - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, {{ quote .Release.Namespace }}]}
         - {key: manager.nvidia.com/trusted, operator: NotIn, values: ["true"]}
   matchConditions:
     # The API server evaluates all conditions, so this is the only one. The GPU Operator also has nvidia-cdi and nvidia-legacy.
+    # A manifest that is applied again has the original affinity, which is immutable.
     - name: has-the-class-or-a-cdi-annotation
       expression: >-
-        object.spec.?runtimeClassName.orValue('') == '{{ .Values.runtimeClassName | default "nvidia" }}' || object.spec.?runtimeClassName.orValue('').startsWith('nvidia') ||
-        object.metadata.?annotations.orValue({}).exists(key, key.contains('cdi.k8s.io/'))
+        (object.spec.?runtimeClassName.orValue('') == '{{ .Values.runtimeClassName | default "nvidia" }}' || object.spec.?runtimeClassName.orValue('').startsWith('nvidia') ||
+        object.metadata.?annotations.orValue({}).exists(key, key.contains('cdi.k8s.io/'))) && (request.operation == 'CREATE' ||
+        'vgpu-manager/no-gpu-request' in oldObject.metadata.?annotations.orValue({}) && object.spec.?affinity != oldObject.spec.?affinity)
   variables:
     - {name: pod, expression: dyn(object)}
     - name: containers
@@ -80,30 +82,41 @@ spec:
       expression: >-
         dyn(params).scheduling.?nodeSelector.orValue({}).map(key, string(key)).sort()
         .map(key, [[key, 'NotIn', string(dyn(params).scheduling.nodeSelector[key])]]) + {{ include "vgpu.nodesOutsideAffinity" . }}
-    # The pod's own terms in the same form. A patch cannot contain a part of the object itself.
+    # The pod's own terms in the same form, and then those of the stored pod. A patch cannot contain a part of the object itself.
     - name: ownNodes
       expression: >-
-        variables.pod.spec.?affinity.?nodeAffinity.?requiredDuringSchedulingIgnoredDuringExecution.?nodeSelectorTerms.orValue([{}])
+        (request.operation == 'UPDATE' ? [variables.pod, dyn(oldObject)] : [variables.pod]).map(pod,
+        pod.spec.?affinity.?nodeAffinity.?requiredDuringSchedulingIgnoredDuringExecution.?nodeSelectorTerms.orValue([{}])
         .map(term, [term.?matchExpressions.orValue([]), term.?matchFields.orValue([])].map(list, list.map(one,
-        [string(one.key), string(one.operator)] + one.?values.orValue([]).map(value, string(value)))).flatten())
+        [string(one.key), string(one.operator)] + one.?values.orValue([]).map(value, string(value)))).flatten()))
+    - name: allowedNodes
+      expression: variables.ownNodes[0].map(own, variables.otherNodes.map(other, own + other)).flatten()
+    # An update gets the terms only if that restores them. The API server reports any other change.
+    - name: needsTerms
+      expression: >-
+        request.operation == 'UPDATE' ?
+        variables.allowedNodes.size() == variables.ownNodes[1].size() &&
+        variables.allowedNodes.all(i, term, sets.equivalent(term, variables.ownNodes[1][i])) :
+        variables.wouldGetGpus && !variables.requestsGpus && !variables.isAgent && !variables.isPinned &&
+        variables.allowedNodes.size() > 0 && !('vgpu-manager/no-gpu-request' in object.metadata.?annotations.orValue({}))
     - name: terms
       expression: >-
-        variables.ownNodes.map(own, variables.otherNodes.map(other, (own + other).map(parts,
-        {'key': dyn(parts[0]), 'operator': dyn(parts[1]), 'values': dyn(parts.slice(2, parts.size()))}))).flatten()
+        variables.allowedNodes.map(term, term.map(parts,
+        {'key': dyn(parts[0]), 'operator': dyn(parts[1]), 'values': dyn(parts.slice(2, parts.size()))}))
         .map(all, {'matchExpressions': all.filter(one, one.key != 'metadata.name'), 'matchFields': all.filter(one, one.key == 'metadata.name')})
   mutations:
     - patchType: JSONPatch
       jsonPatch:
         expression: >-
-          !variables.wouldGetGpus || variables.requestsGpus || variables.isAgent || variables.isPinned || variables.terms.size() == 0 ||
-          'vgpu-manager/no-gpu-request' in object.metadata.?annotations.orValue({}) ? [] :
+          !variables.needsTerms ? [] :
           (has(object.metadata.annotations) ? [] : [JSONPatch{op: 'add', path: '/metadata/annotations', value: {}}]) +
           (has(object.spec.affinity) ? [] : [JSONPatch{op: 'add', path: '/spec/affinity', value: {}}]) +
           (object.spec.?affinity.?nodeAffinity.hasValue() ? [] : [JSONPatch{op: 'add', path: '/spec/affinity/nodeAffinity', value: {}}]) + [
           JSONPatch{op: 'add', path: '/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution',
           value: {'nodeSelectorTerms': variables.terms}},
           JSONPatch{op: 'add', path: '/metadata/annotations/vgpu-manager~1no-gpu-request',
-          value: 'kept off the nodes that share GPUs; to run there, add `manager.nvidia.com/memory: 4Gi` to resources.limits'}]
+          value: 'kept off the nodes that share GPUs; to run there, add `manager.nvidia.com/memory: 4Gi` to resources.limits, ' +
+          'or mount the hostPath /var/lib/kubelet/pod-resources to only monitor the GPUs'}]
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicyBinding
