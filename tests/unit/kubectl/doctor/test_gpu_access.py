@@ -250,3 +250,28 @@ def test_forbidden_list_is_a_note_only_if_the_tool_is_installed(cluster: Termina
     cluster.answers[root] = {}
 
     assert findings(cluster, tool) == [Mentions("note:", "were not checked", "forbidden")]
+
+
+def test_container_with_gpus_and_no_request_is_wrong_until_it_restarts(mixed):
+    status = {"name": "main", "containerID": "containerd://0123456789abcdef", "state": {"running": {}}}
+    metadata = {"namespace": "default", "name": "miner", "uid": "miner"}
+    spec = {"nodeName": "node-a", "containers": [{"name": "main"}]}
+    mixed.objects["pods"].append(
+        {"metadata": metadata, "spec": spec, "status": {"phase": "Running", "containerStatuses": [status]}}
+    )
+    mixed.objects["events"].append(
+        {
+            "metadata": {"namespace": "default", "name": "miner.1"},
+            "involvedObject": {"kind": "Pod", **metadata},
+            "source": {"host": "node-a"},
+            "type": "Warning",
+            "reason": "VgpuGpuWithoutRequest",
+            "message": "container main (ID 0123456789abc) has the GPUs of NVIDIA_VISIBLE_DEVICES=all without a request",
+        }
+    )
+    expected = [Mentions("wrong: these containers have GPUs without a request", "default/miner/main →", "pod-resources")]
+
+    assert (mixed.findings(), mixed.findings("node-a"), mixed.findings("node-b")) == (expected, expected, [])
+
+    status["containerID"] = "containerd://fedcba9876543210"
+    assert mixed.findings() == []

@@ -1,5 +1,6 @@
 """`doctor`, `top` and `why` know a GPU that preemption holds from a drained one. Its node taint harms no neighbor."""
 
+import json
 from datetime import UTC, datetime
 
 import pytest
@@ -126,6 +127,28 @@ def test_descheduler_is_wrong_only_if_it_evicts_for_a_hold_and_preemption_is_ins
 
     controller["spec"]["template"]["spec"]["containers"][0]["env"] = []
     assert mixed.findings() == []
+
+
+@pytest.mark.parametrize(
+    ("enabled", "resource", "is_wrong"),
+    [
+        ("HighNodeUtilization", "nvidia.com/gpu", True),
+        ("HighNodeUtilization", "cpu", False),
+        ("RemoveDuplicates", "nvidia.com/gpu", False),
+    ],
+)
+def test_descheduler_that_measures_nodes_by_gpu_requests_is_wrong(mixed, enabled, resource, is_wrong):
+    workload, config_map = descheduler("excluded")
+    profile = {
+        "pluginConfig": [{"name": "HighNodeUtilization", "args": {"thresholds": {resource: 50}}}],
+        "plugins": {"balance": {"enabled": [enabled]}},
+    }
+    config_map["data"]["policy.yaml"] = json.dumps({"kind": "DeschedulerPolicy", "profiles": [profile]})
+    mixed.objects["cronjobs"].append(workload)
+    mixed.objects["configmaps"].append(config_map)
+
+    expected = Mentions("wrong:", "kube-system/excluded takes full GPU nodes for empty", "→ disable HighNodeUtilization")
+    assert mixed.findings() == [expected] * is_wrong
 
 
 @pytest.mark.usefixtures("controller")

@@ -78,9 +78,7 @@ def examine_cluster(api: Api, installation: Installation | None) -> Iterator[Fin
         yield from rollouts.examine_headroom(api, installation, headroom)
         yield from _if_allowed("RBAC objects and RuntimeClasses", lambda: _examine_dependencies(api, installation))
         yield from _if_allowed("the webhook's objects", lambda: _examine_webhook(api, installation, has_dra=has_dra))
-        yield from _if_allowed(
-            "the descheduler's workloads and ConfigMaps", lambda: holds.examine_taint_neighbors(api, installation)
-        )
+        yield from _if_allowed("the descheduler's workloads and ConfigMaps", lambda: holds.examine_neighbors(api, installation))
 
 
 def examine_nodes(api: Api, only: str, installation: Installation | None) -> Iterator[Finding]:
@@ -107,6 +105,7 @@ def examine_nodes(api: Api, only: str, installation: Installation | None) -> Ite
             yield from enforcement_checks.check_disabled_kernel_limits(reports)
             yield from rollouts.examine_node_headroom(api, installation, only)
         if "dra-plugin" in installation.services:
+            yield from _if_allowed("containers without a GPU request", lambda: other_stacks.examine_unrequested_gpus(api, only))
             with suppress(Forbidden):  # the check of the GPUs reports the missing permission
                 obstacles = {node: report.mig_obstacle for node, report in reports.items() if report.mig_obstacle}
                 yield from nodes.examine_dynamic_mig(api, installation, only, obstacles)

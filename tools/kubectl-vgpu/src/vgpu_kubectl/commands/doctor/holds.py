@@ -31,17 +31,25 @@ def examine_held_gpus(api: Api, installation: Installation | None, only: str, *,
     yield from preemption.check_rules(_read_rules(uncached, only), waiting, now=api.now(), has_controller=has_controller)
 
 
-def examine_taint_neighbors(api: Api, installation: Installation) -> Iterator[Finding]:
-    """Reports what a hold's node taint would harm, if preemption is installed."""
+def examine_neighbors(api: Api, installation: Installation) -> Iterator[Finding]:
+    """Reports what a hold's node taint would harm, if preemption is installed, and a descheduler that misreads GPU nodes."""
     deployments: tuple[Document, ...] = ()
     with suppress(Forbidden):  # the check of second schedulers reports the missing permission
         deployments = _deployments(api, installation)
-    if not any(map(preemption.preempts, deployments)):
-        return
-    yield from preemption.check_tolerations([*(installation.daemon_sets or ()), *deployments])
+    if any(map(preemption.preempts, deployments)):
+        yield from preemption.check_tolerations([*(installation.daemon_sets or ()), *deployments])
+        for config_map in _read_descheduler_policies(api):
+            yield from (*descheduler.check_policy(config_map), *descheduler.check_thresholds(config_map))
+    elif "dra-plugin" in installation.services:
+        with suppress(Forbidden):  # too few clusters have such a policy to tell every tenant
+            for config_map in _read_descheduler_policies(api):
+                yield from descheduler.check_thresholds(config_map)
+
+
+def _read_descheduler_policies(api: Api) -> Iterator[Document]:
     for namespace, name in sorted(descheduler.find_config_maps(chain(api.list_all("deployments"), api.list_all("cronjobs")))):
         if config_map := find(api, f"/api/v1/namespaces/{namespace}/configmaps/{name}"):
-            yield from descheduler.check_policy(config_map)
+            yield config_map
 
 
 def _read_rules(api: Api, only: str) -> list[holds.HoldRule]:

@@ -3,15 +3,17 @@
 from collections.abc import Iterator
 from contextlib import suppress
 
+from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.commands.doctor.finding import Finding
 from vgpu_kubectl.commands.doctor.policy import node_checks
-from vgpu_kubectl.commands.doctor.policy.neighbors import gpu_stacks
+from vgpu_kubectl.commands.doctor.policy.neighbors import gpu_stacks, unrequested
 from vgpu_kubectl.commands.doctor.policy.neighbors.second_holders import SecondHolderFinder
-from vgpu_kubectl.installation.reading import on_node
+from vgpu_kubectl.installation.reading import find, on_node
 from vgpu_kubectl.model.installed.workloads import Installation
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
+from vgpu_state.objects.unrequested import REASON_KEPT
 
 
 def examine_other_stacks(api: Api, installation: Installation, only: str) -> Iterator[Finding]:
@@ -31,6 +33,15 @@ def new_second_holder_finder(api: Api, installation: Installation | None, only: 
         nodes = (node for node in _nodes(api, only) if _name(node) not in divided)
         return SecondHolderFinder(nodes, api.list_all("resourceslices", **on_node(only)), served if installation else None)
     return SecondHolderFinder((), (), None)
+
+
+def examine_unrequested_gpus(api: Api, only: str) -> Iterator[Finding]:
+    """Reports the containers that have GPUs without a request, on all nodes or on the node `only`."""
+    listed = api.list_everywhere("events", fieldSelector=f"reason={REASON_KEPT}")
+    events = [event for event in listed if only in ("", fields.mapping(event, "source").get("host"))]
+    names = {(event["involvedObject"]["namespace"], event["involvedObject"]["name"]) for event in events}
+    pods = (find(api, f"/api/v1/namespaces/{namespace}/pods/{name}") for namespace, name in sorted(names))
+    yield from unrequested.check_kept_gpus(filter(None, pods), events)
 
 
 def examine_second_holders(api: Api, installation: Installation | None, node: str) -> Iterator[Finding]:

@@ -13,6 +13,7 @@ from vgpu_kubectl.explain.reports import explain_errors, of_symptom, quote
 from vgpu_kubectl.explain.scheduled import failures, termination
 from vgpu_kubectl.explain.scheduled.measurements import Measurement
 from vgpu_kubectl.explain.scheduled.node import current_reports, needs_node
+from vgpu_kubectl.explain.scheduled.unrequested import select_current
 from vgpu_kubectl.explain.unscheduled import preemption, unknowns
 from vgpu_kubectl.installation import driver
 from vgpu_kubectl.markup import markup
@@ -24,7 +25,6 @@ from vgpu_kubectl.model.usability import name_claim, running_containers
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed, NotFound
 
-_UNREQUESTED = "VgpuGpuNotRequested"
 _UNCHECKED = Reason(
     Cause.UNCHECKED_NODE,
     "pods are pending on too many nodes to check the driver on all",
@@ -100,15 +100,14 @@ def _explain_unallocated(pod: Document, claims: Sequence[Document]) -> list[Expl
 
 
 def _explain_unrequested(pod: Document, events: Iterable[Document]) -> list[Reason]:
-    """Quotes dra-plugin's Event about a container whose NVIDIA_VISIBLE_DEVICES was ignored. It has the line to add.
+    """Quotes dra-plugin's Event about a container that names GPUs without a request. It has the line to add.
 
     Every CUDA image sets that variable. So in a pod with a claim, a normal Event is probably about a sidecar that needs no GPU.
     """
-    own = (event for event in events if event["involvedObject"].get("uid") == pod["metadata"].get("uid"))
     return [
-        Reason(Cause.UNUSABLE_GPU, quote(Reported(_UNREQUESTED, (event.get("message") or "").strip())))
-        for event in own
-        if event.get("reason") == _UNREQUESTED and (event.get("type") == "Warning" or not fields.claim_names(pod))
+        Reason(Cause.UNUSABLE_GPU, quote(Reported(event["reason"], (event.get("message") or "").strip())))
+        for event in select_current(pod, events).values()
+        if event.get("type") == "Warning" or not fields.claim_names(pod)
     ]
 
 

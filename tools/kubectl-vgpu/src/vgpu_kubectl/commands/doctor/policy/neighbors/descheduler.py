@@ -1,10 +1,11 @@
-"""Checks whether the descheduler evicts the pods of a node that preemption has tainted. Pure.
+"""Checks whether the descheduler evicts the pods of a node that preemption has tainted, or of a full GPU node. Pure.
 
-Source: descheduler 0.36, removepodsviolatingnodetaints/node_taint.go. The chart's _preflight-descheduler.tpl has the same rules.
+Source: descheduler 0.36, removepodsviolatingnodetaints/node_taint.go and nodeutilization/highnodeutilization.go. The chart's
+_preflight-descheduler.tpl has the same rules for the taint.
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 
 import yaml
@@ -18,6 +19,7 @@ from vgpu_kubectl.model.snapshot import full_name
 
 _IMAGE = re.compile(r"descheduler[^/]*$")
 _PLUGIN = "RemovePodsViolatingNodeTaints"
+_PACKING_PLUGIN = "HighNodeUtilization"
 
 
 def find_config_maps(workloads: Iterable[Document]) -> set[tuple[str, str]]:
@@ -33,7 +35,7 @@ def find_config_maps(workloads: Iterable[Document]) -> set[tuple[str, str]]:
 
 def check_policy(config_map: Document) -> Iterator[Finding]:
     """Reports a ConfigMap with a DeschedulerPolicy that does not exclude the hold's taint."""
-    if any(map(_evicts_for_holds, fields.mapping(config_map, "data").values())):
+    if any(_read_profiles(config_map, _has_plugin_for_holds)):
         yield wrong(
             f"the descheduler's policy in the ConfigMap {full_name(config_map)} evicts a node's other pods while a preemption "
             "taints the node",
@@ -41,18 +43,39 @@ def check_policy(config_map: Document) -> Iterator[Finding]:
         )
 
 
-def _evicts_for_holds(text: str) -> bool:
-    # The text can be anything. The descheduler does not start with a policy of another shape.
-    with suppress(yaml.YAMLError, AttributeError, KeyError, TypeError):
-        policy = yaml.safe_load(text)
-        return policy["kind"] == "DeschedulerPolicy" and any(map(_has_plugin_for_holds, policy["profiles"]))
-    return False
+def check_thresholds(config_map: Document) -> Iterator[Finding]:
+    """Reports a policy that measures nodes by GPU resources. A pod with a claim requests none, so its node seems empty."""
+    if names := sorted({name for profile in _read_profiles(config_map, _find_gpu_thresholds) for name in profile}):
+        yield wrong(
+            f"the descheduler's policy in the ConfigMap {full_name(config_map)} takes full GPU nodes for empty ones, and "
+            f"evicts their pods, because {_PACKING_PLUGIN} reads {', '.join(names)} and does not count claims",
+            f"disable {_PACKING_PLUGIN} in that policy",
+        )
+
+
+def _read_profiles[Result](config_map: Document, read: Callable[[Document], Result]) -> Iterator[Result]:
+    for text in fields.mapping(config_map, "data").values():
+        # The text can be anything. The descheduler does not start with a policy of another shape.
+        with suppress(yaml.YAMLError, AttributeError, KeyError, TypeError):
+            policy = yaml.safe_load(text)
+            if policy["kind"] == "DeschedulerPolicy":
+                yield from map(read, policy["profiles"])
 
 
 def _has_plugin_for_holds(profile: Document) -> bool:
     if _PLUGIN not in fields.sequence(profile, "plugins", "deschedule", "enabled"):
         return False
-    configs = (config for config in fields.sequence(profile, "pluginConfig") if config["name"] == _PLUGIN)
-    arguments = fields.mapping(next(configs, {}), "args")
+    arguments = _arguments_of(profile, _PLUGIN)
     is_included = arguments.get("includedTaints") is None or holds.KEY in arguments["includedTaints"]
     return is_included and holds.KEY not in fields.sequence(arguments, "excludedTaints")
+
+
+def _find_gpu_thresholds(profile: Document) -> list[str]:
+    if _PACKING_PLUGIN not in fields.sequence(profile, "plugins", "balance", "enabled"):
+        return []
+    return [name for name in fields.mapping(_arguments_of(profile, _PACKING_PLUGIN), "thresholds") if "nvidia.com/" in name]
+
+
+def _arguments_of(profile: Document, plugin: str) -> Document:
+    configs = (config for config in fields.sequence(profile, "pluginConfig") if config["name"] == plugin)
+    return fields.mapping(next(configs, {}), "args")
