@@ -62,6 +62,10 @@ class Amount:
             shares=max(self.shares, other.shares),
         )
 
+    def beyond(self, part: Amount) -> Amount:
+        """Returns what exceeds `part`. Unlike a difference, it is never negative."""
+        return self.or_more(part) - part
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GpuBudget:

@@ -15,10 +15,13 @@ OWN_ANNOTATIONS = f"{driver.NAME}/request-annotations"
 
 
 def encode_own(by_request: Mapping[str, Document]) -> Document:
-    """Returns the annotations of a claim whose requests have these. The first request's are the claim's."""
+    """Returns the annotations of a claim whose requests have these. The first request's are the claim's.
+
+    `OWN_ANNOTATIONS` is there even if it is empty, because the quota policies recognize such a claim by it.
+    """
     first = next(iter(by_request.values()))
     own = {request: annotations for request, annotations in by_request.items() if annotations != first}
-    return {**first, OWN_ANNOTATIONS: json.dumps(own, sort_keys=True)} if own else first
+    return {**first, OWN_ANNOTATIONS: json.dumps(own, sort_keys=True)}
 
 
 def annotations_of(request: str, of_claim: Document) -> Document:

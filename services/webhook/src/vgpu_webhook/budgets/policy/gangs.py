@@ -64,7 +64,7 @@ class Gangs:
         for workload in filter(None, set(started.values())):
             if (gang := read_gang(workload)) and (lack := _find_lack(gang, budget, _NOTHING)) is not None:
                 self._lacking[workload] = lack
-                if gang.stated and (kept := gang.lost - _beyond(gang.lost, lack)) != _NOTHING:
+                if gang.stated and (kept := gang.lost - gang.lost.beyond(lack)) != _NOTHING:
                     self._kept[workload] = kept
 
     def find_rival(self, workload: Workload | None, uid: str, amount: Amount) -> Workload | None:
@@ -83,7 +83,7 @@ class Gangs:
         self._taken += amount
         self._lacking = self._lacking_after(workload, amount)
         if workload in self._kept:
-            self._kept[workload] = _beyond(self._kept[workload], amount)
+            self._kept[workload] = self._kept[workload].beyond(amount)
         self._rivals.clear()
 
     def _find_owner(self, workload: Workload | None, amount: Amount) -> Workload | None:
@@ -121,7 +121,7 @@ class Gangs:
         lack = self._lacking.get(workload)
         if lack is None and (gang := self._read_gang(workload)):
             lack = _find_lack(gang, self._budget, amount)
-        return self._lacking if lack is None else self._lacking | {workload: _beyond(lack, amount)}
+        return self._lacking if lack is None else self._lacking | {workload: lack.beyond(amount)}
 
 
 def _find_lack(gang: Gang, budget: GpuBudget, usual: Amount) -> Amount | None:
@@ -147,7 +147,3 @@ def _find_lack(gang: Gang, budget: GpuBudget, usual: Amount) -> Amount | None:
     if not gang.stated and held != _NOTHING:
         lack = lack.or_more(gang.lost)
     return lack if budget.allows(held + lack) else None
-
-
-def _beyond(amount: Amount, part: Amount) -> Amount:
-    return amount.or_more(part) - part

@@ -29,7 +29,7 @@ class Losses:
 
     def note_allocation(self, workload: Workload, amount: Amount) -> None:
         if loss := self._losses.get(workload):
-            self._losses[workload] = loss._replace(amount=loss.amount.or_more(amount) - amount)
+            self._losses[workload] = loss._replace(amount=loss.amount.beyond(amount))
 
     def find_lost(self, now_s: float) -> dict[Workload, Amount]:
         return {
