@@ -52,27 +52,55 @@ def site(cluster: Cluster) -> Iterator[Site]:
 def test_pods_go_where_their_policy_or_their_own_preference_says(site: Site) -> None:
     site.add_nodes("a", "b", "c")
     site.place(site.pod(on="b"))
-    template = {"metadata": {"labels": {"app": "web"}}, "spec": site.pod()["spec"]}
-    replicas = {"replicas": 4, "selector": {"matchLabels": {"app": "web"}}, "template": template}
     term = {"weight": 1, "preference": {"matchExpressions": [{"key": "short", "operator": "In", "values": ["c"]}]}}
     legacy = {"name": "main", "image": "none", "resources": {"limits": {"nvidia.com/gpumem": 1024, "nvidia.com/gpucores": 5}}}
 
-    create_retrying(
-        site.api, f"/apis/apps/v1/namespaces/{site.name}/replicasets", {"metadata": {"name": "web"}, "spec": replicas}
-    )
-    web = site.api.wait_for(
-        f"{site.pods}?labelSelector=app=web&fieldSelector=spec.nodeName!=",
-        lambda found: len(found["items"]) == 4,
-        timeout_s=TIMEOUT_S,
-    )
+    _create_service(site, "web", 4, policy="binpack")
 
-    assert Counter(map(node_of, web["items"])) == {"b": 4}
+    assert _replicas_by_node(site, "web", 4) == {"b": 4}
     assert site.place(site.pod(containers=[legacy], resourceClaims=[])) == "b"
     assert site.place(site.pod(affinity={"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [term]}})) == "c"
     assert site.place(site.pod(policy="none")) == "a"
     # Node b now has the most free CPU, so only the policy keeps these pods away from it.
     site.api.patch(f"/api/v1/nodes/{site.name}-b/status", {"status": {"allocatable": {"cpu": "6400"}}})
     assert sorted(site.place(site.pod(policy="spread")) for _ in range(2)) == ["a", "c"]
+
+
+def test_services_survive_a_node_and_leave_all_but_two_nodes_empty(site: Site) -> None:
+    site.add_nodes("a", "b", "c", "d")
+    # Each of the scheduler's preferences is for b: it has the image, the most free CPU, and a packed pod.
+    image = {"names": ["none:latest"], "sizeBytes": 20 << 30}
+    site.api.patch(f"/api/v1/nodes/{site.name}-b/status", {"status": {"allocatable": {"cpu": "6400"}, "images": [image]}})
+    site.place(site.pod(on="b"))
+
+    _create_service(site, "api", 2)
+    (other,) = _replicas_by_node(site, "api", 2).keys() - {"b"}
+    _create_service(site, "web", 3)
+    _create_service(site, "db", 2, resource="statefulsets")
+
+    assert _replicas_by_node(site, "web", 3).keys() == {"b", other}
+    assert [_replicas_by_node(site, name, 2) for name in ("api", "db")] == [{"b": 1, other: 1}] * 2
+    assert site.place(site.pod()) == "b"
+    for node in ("b", other):
+        (lost,) = (pod for pod in site.api.get(f"{site.pods}?labelSelector=app=api")["items"] if node_of(pod) == node)
+        site.api.delete(f"{site.pods}/{lost['metadata']['name']}", grace_s=0)
+        assert _replicas_by_node(site, "api", 2) == {"b": 1, other: 1}
+
+
+def _create_service(site: Site, name: str, replicas: int, *, policy: str = "", resource: str = "replicasets") -> None:
+    pod = site.pod(policy=policy)
+    template = {"metadata": {"labels": {"app": name}, "annotations": pod["metadata"]["annotations"]}, "spec": pod["spec"]}
+    spec = {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template}
+    if resource == "statefulsets":
+        spec["podManagementPolicy"] = "Parallel"  # no pod becomes ready without a kubelet
+    create_retrying(site.api, f"/apis/apps/v1/namespaces/{site.name}/{resource}", {"metadata": {"name": name}, "spec": spec})
+
+
+def _replicas_by_node(site: Site, name: str, replicas: int) -> Counter[str]:
+    bound = f"{site.pods}?labelSelector=app={name}&fieldSelector=spec.nodeName!="
+    return Counter(
+        map(node_of, site.api.wait_for(bound, lambda found: len(found["items"]) == replicas, timeout_s=TIMEOUT_S)["items"])
+    )
 
 
 def test_packed_pod_is_evicted_for_any_reason_except_to_spread_it(site: Site) -> None:

@@ -73,7 +73,13 @@ class App:
         self._short_form = ShortFormConverter(self._api, self._cluster, self._pods.validate_planned)
         self._short_usage = QuotaUsage(self._api, self._cluster, short_form.SETTINGS, unit_mib=1)
         self._short_status = QuotaStatus(self._api, self._short_usage, partial(self._entries.has_subject, "short-form"))
-        self._steering = PodSteering(self._api, self._cluster, settings.node_policy, legacy_domain=settings.old_names.domain)
+        self._steering = PodSteering(
+            self._api,
+            self._cluster,
+            settings.node_policy,
+            legacy_domain=settings.old_names.domain,
+            packs_itself=self._has_hints_or_karpenter,
+        )
         self._budgets = Budgets(
             self._api,
             self._cluster,
@@ -113,7 +119,7 @@ class App:
             self._cluster,
             self._config.gpu_policy,
             legacy_domain=self._config.old_names.domain,
-            needs_exact_requests=self._needs_exact_requests,
+            needs_exact_requests=self._has_hints_or_karpenter,
         )
         pods = partial(self._pods.validate_new_pod, planners=(self._short_form.plan_templates, self._old_names.plan_templates))
         return {
@@ -172,8 +178,8 @@ class App:
                 await stop.wait()
                 await self._server.drain()
 
-    def _needs_exact_requests(self) -> bool:
-        """Returns whether alternatives would cost a claim its node hint, or keep Karpenter from consolidating its node."""
+    def _has_hints_or_karpenter(self) -> bool:
+        """Returns whether spreading would cost a pod its node hint, or keep Karpenter from consolidating its node."""
         return self._config.has_node_hints or bool(self._cluster.karpenter.is_installed)
 
     def _fault(self) -> str | None:

@@ -113,6 +113,6 @@ def new_site(cluster: Cluster) -> Iterator[Site]:
     with ExitStack() as stack:
         found = Site(cluster, stack)
         yield found
-        for resource in ("deployments", "replicasets"):
+        for resource in ("deployments", "replicasets", "statefulsets"):
             cluster.api.delete(f"/apis/apps/v1/namespaces/{found.name}/{resource}")
         cluster.api.delete(found.pods, grace_s=0)

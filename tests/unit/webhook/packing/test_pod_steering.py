@@ -28,7 +28,7 @@ EXTENSION = {"opaque": {"driver": DRIVER, "parameters": {"kind": "Extension"}}}
 
 
 async def start(bench: Bench, default: NodePolicy = NodePolicy.BINPACK) -> PodSteering:
-    steering = PodSteering(bench.api, bench.view, default, legacy_domain="corp.example")
+    steering = PodSteering(bench.api, bench.view, default, legacy_domain="corp.example", packs_itself=lambda: False)
     await bench.start({**bench.view.background(), "packing": steering.serve()})
     return steering
 

@@ -1,6 +1,7 @@
 """Steers GPU pods to nodes by their node policy. It never rejects a pod."""
 
 import asyncio
+from collections.abc import Callable
 from itertools import islice
 
 from vgpu_daemon import run
@@ -8,23 +9,34 @@ from vgpu_kube import fields
 from vgpu_kube.cluster.kept import has_extension
 from vgpu_kube.cluster.watched import WatchCache
 from vgpu_kube.connection import KubeApi
+from vgpu_kube.errors import ApiRejected, ApiUnavailable
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_webhook.admission import AdmissionResponse, Document, Review
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.cluster.workloads import pod_of
 from vgpu_webhook.packing.policy.choice import Choice, NodePolicy, choose_node_policy
-from vgpu_webhook.packing.policy.steering import own_preferences, plan_restoration, plan_steering
+from vgpu_webhook.packing.policy.halves import OWNER_LABEL, Half, Replica, choose_half, service_of
+from vgpu_webhook.packing.policy.steering import can_be_divided, own_preferences, plan_restoration, plan_steering
 
 _MOST_CLAIMS = 64  # each may take a request to the API server
 _FIRST_LIST_S = 0.5
+_SIBLINGS_S = 1.0  # the API server waits three seconds for us
+_MOST_SIBLINGS = 20  # enough to see whether a half is missing
 _CLASS_RESOURCE = "deviceclass.resource.kubernetes.io/"
 _CROSS_NAMESPACE = "CrossNamespacePodAffinity"
 
 
 class PodSteering:
-    """Mutates pods. `default` is the cluster's policy, and `legacy_domain` the prefix of vgpu-manager's annotations."""
+    """Mutates pods. `default` is the cluster's policy, and `legacy_domain` the prefix of vgpu-manager's annotations.
 
-    def __init__(self, api: KubeApi, cluster: ClusterView, default: NodePolicy, *, legacy_domain: str) -> None:
+    `packs_itself` returns whether another part of the cluster chooses the nodes of packed pods. Replicas are then not divided.
+    """
+
+    def __init__(
+        self, api: KubeApi, cluster: ClusterView, default: NodePolicy, *, legacy_domain: str, packs_itself: Callable[[], bool]
+    ) -> None:
+        self._api = api
+        self._packs_itself = packs_itself
         self._cluster = cluster
         self._default = default
         self._legacy_domain = legacy_domain
@@ -44,7 +56,8 @@ class PodSteering:
         choice = self._choice(review.namespace, review.object)
         # Such a quota can reject a pod whose affinity selects other namespaces.
         is_limited = self._quotas.fault is not None or review.namespace in self._limited.values()
-        patch = plan_steering(review.object, choice.policy, namespaces=None if is_limited else {})
+        replica = await self._find_replica(review.namespace, review.object, choice)
+        patch = plan_steering(review.object, choice.policy, namespaces=None if is_limited else {}, replica=replica)
         return AdmissionResponse(patch=patch, warnings=_warnings(review.object, choice))
 
     async def review_workload(self, review: Review) -> AdmissionResponse:
@@ -72,6 +85,23 @@ class PodSteering:
     def _choice(self, namespace: str, pod: Document) -> Choice[NodePolicy]:
         cached = self._cluster.namespaces.get("", namespace) or {}
         return choose_node_policy(pod, cached, self._default, legacy_domain=self._legacy_domain)
+
+    async def _find_replica(self, namespace: str, pod: Document, choice: Choice[NodePolicy]) -> Replica | None:
+        """Returns the pod's place in its service. None for other pods, and for one that has chosen `binpack` itself."""
+        is_packed_by_default = choice.policy is NodePolicy.BINPACK and not choice.own_source and not self._packs_itself()
+        if not (is_packed_by_default and (owner := service_of(pod)) and can_be_divided(pod)):
+            return None
+        query = {
+            "labelSelector": f"{OWNER_LABEL}={owner}",
+            "fieldSelector": "status.phase!=Failed,status.phase!=Succeeded",
+            "limit": str(_MOST_SIBLINGS),
+        }
+        try:
+            async with asyncio.timeout(_SIBLINGS_S):
+                siblings = await self._api.request("GET", f"/api/v1/namespaces/{namespace}/pods", query=query)
+        except ApiUnavailable, ApiRejected, TimeoutError:
+            return Replica(owner=owner, half=Half.FIRST)
+        return Replica(owner=owner, half=choose_half(siblings["items"]))
 
     async def _has_gpus(self, namespace: str, spec: Document) -> bool:
         if self._takes_gpus({"devices": {"requests": self._extended_requests(spec)}}):

@@ -13,6 +13,7 @@ _REPLICAS = frozenset({("apps", "ReplicaSet"), ("apps", "DaemonSet"), ("", "Repl
 _BUILT_IN = _REPLICAS | {_JOB, _STATEFUL_SET}
 _ARGO_WORKFLOW = ("argoproj.io", "Workflow")
 _JOBSET, _LEADER_WORKER_SET = "jobset.sigs.k8s.io", "leaderworkerset.sigs.k8s.io"
+LEADER_WORKER_SET_LABEL = f"{_LEADER_WORKER_SET}/name"
 _MOST_DIGITS = 10  # of an int32
 
 LEADER = "leader"
@@ -167,7 +168,7 @@ def _read_leader_worker_set(labels: Mapping[str, str], annotations: Mapping[str,
 
     Source: lws v1.0.0, pkg/controllers and pkg/webhooks/pod_webhook.go
     """
-    if not (name := labels.get(f"{_LEADER_WORKER_SET}/name")):
+    if not (name := labels.get(LEADER_WORKER_SET_LABEL)):
         return None
     group = Workload("leaderworkerset.x-k8s.io", "LeaderWorkerSet", name, labels.get(f"{_LEADER_WORKER_SET}/group-index", ""))
     part = LEADER if labels.get(f"{_LEADER_WORKER_SET}/worker-index") == "0" else ""
