@@ -56,7 +56,7 @@ def test_a_pod_of_vgpu_manager_gets_a_claim_and_no_longer_asks_by_the_old_names(
         "metadata": {
             "name": name,
             "namespace": "research",
-            "labels": {"manager.nvidia.com/old-names-of": "2026-12-23"},
+            "labels": {"manager.nvidia.com/old-names-of": "2026-12-23", "velero.io/exclude-from-backup": "true"},
         },
         "spec": {
             "metadata": {

@@ -17,7 +17,7 @@ from vgpu_kube.cel import gpu_size
 from vgpu_kube.cluster.kept import DAY_LABEL
 from vgpu_kube.compute_policy import CORES_OMITTED, POLICY_ANNOTATION
 from vgpu_kube.max_memory import MAX_MEMORY
-from vgpu_kube.requests.own_annotations import OWN_ANNOTATIONS, encode_own
+from vgpu_kube.requests.own_annotations import encode_own
 from vgpu_kube.requests.percentages import GpuMemories, alternative_name
 from vgpu_kube.requests.spreading import ONE_GPU
 from vgpu_kube.requests.topology import NVLINK_GROUP
@@ -84,8 +84,7 @@ def joined_template(templates: Mapping[str, Document], *, requires_one_gpu: bool
     requests = [{**template["spec"]["spec"]["devices"]["requests"][0], "name": name} for name, template in templates.items()]
     spec = {"devices": {"requests": requests, **({"constraints": [ONE_GPU]} if requires_one_gpu else {})}}
     annotations = encode_own({name: fields.annotations(template["spec"]) for name, template in templates.items()})
-    # The quota policies recognize a converted claim by the names of its requests, and a joined one by this annotation.
-    return _template(spec, {OWN_ANNOTATIONS: "{}", **annotations}, namespace=namespace, day=day)
+    return _template(spec, annotations, namespace=namespace, day=day)
 
 
 def _template(spec: Document, annotations: Document, *, namespace: str, day: date) -> Document:
@@ -94,7 +93,8 @@ def _template(spec: Document, annotations: Document, *, namespace: str, day: dat
     return {
         "apiVersion": "resource.k8s.io/v1",
         "kind": "ResourceClaimTemplate",
-        "metadata": {"name": f"vgpu-{digest[:16]}", "namespace": namespace, "labels": {DAY_LABEL: str(day)}},
+        # A quota would deny a restored template. The webhook creates it again for a restored pod, and for that cluster's GPUs.
+        "metadata": {"name": f"vgpu-{digest[:16]}", "namespace": namespace, "labels": {DAY_LABEL: str(day), **backup.EXCLUDED}},
         # The label is not in the digest, so that all releases choose the same name.
         "spec": {"metadata": {"annotations": annotations, "labels": {**backup.EXCLUDED}}, "spec": spec},
     }
