@@ -222,20 +222,27 @@ def test_quota_counts_the_short_form_and_the_default_of_a_limit_range(
     )
 
 
-def test_pod_under_a_quota_gets_no_larger_claim_than_it_is_charged(namespace: Namespace, request: pytest.FixtureRequest) -> None:
-    cluster = namespace.vgpu.cluster
+@pytest.mark.parametrize(
+    ("name", "fits", "exceeds", "budget"),
+    [("memory", "1Gi", "1234Mi", "gpu-cores-budget=200"), ("cores", "10", "11", "gpu-memory-budget=80Gi")],
+)
+def test_pod_under_a_quota_gets_no_larger_claim_than_it_is_charged_also_beside_another_budget(
+    namespace: Namespace, request: pytest.FixtureRequest, name: str, fits: str, exceeds: str, budget: str
+) -> None:
+    cluster, label = namespace.vgpu.cluster, partial(kubectl, namespace.vgpu.cluster, "label", "namespace", "default")
     request.addfinalizer(partial(kubectl, cluster, "delete", "quota/gpus"))
-    large, small = (
-        cluster.api.create("/api/v1/namespaces/default/pods?dryRun=All", pod("forged", box(memory=size), **_GATED))
-        for size in ("1234Mi", "1Gi")
-    )
-    kubectl(cluster, "create", "quota", "gpus", f"--hard=requests.{MEMORY}=1Gi")
-    assert apply(namespace, pod("large", box(memory="1234Mi"))) == Mentions("exceeded quota")  # this creates the template
+    request.addfinalizer(partial(label, f"manager.nvidia.com/{budget.partition('=')[0]}-"))
+    label(f"manager.nvidia.com/{budget}")
+    written = [pod(f"forged-{name}", box(**{"memory": "1Gi", name: size}), **_GATED) for size in (exceeds, fits)]
+    large, small = (cluster.api.create("/api/v1/namespaces/default/pods?dryRun=All", document) for document in written)
+    kubectl(cluster, "create", "quota", "gpus", f"--hard=requests.manager.nvidia.com/{name}={fits}")
+    assert apply(namespace, written[0]) == Mentions("exceeded quota")  # this creates the template
 
     namespace.create(large | {"metadata": {key: small["metadata"][key] for key in ("name", "labels", "annotations")}})
 
-    wait_until(lambda: "does not cover the claim" in kubectl(cluster, "events", "--for=pod/forged"), "the claim is denied")
-    assert "resourceClaimStatuses" not in namespace.pod("forged")["status"]
+    events = partial(kubectl, cluster, "events", f"--for=pod/forged-{name}")
+    wait_until(lambda: "does not cover the claim" in events(), "the claim is denied")
+    assert "resourceClaimStatuses" not in namespace.pod(f"forged-{name}")["status"]
 
 
 def test_quota_on_whole_gpus_admits_no_share_and_one_on_memory_no_resize(
@@ -246,10 +253,13 @@ def test_quota_on_whole_gpus_admits_no_share_and_one_on_memory_no_resize(
     request.addfinalizer(partial(kubectl, cluster, "delete", "quota/gpus"))
     kubectl(cluster, "create", "quota", "gpus", f"--hard=requests.{GPU}=0")
     wait_until(lambda: remedy in apply(namespace, share, "--dry-run=server"), "the share is denied")
+    workload = deployment(box(memory="1Gi"))
+    assert apply(namespace, workload, "--dry-run=server") == Mentions("Warning: its pods will be rejected", remedy)
 
     cluster.api.patch(quota, {"spec": {"hard": {f"requests.{MEMORY}": "1Gi"}}})
     cluster.api.wait_for(quota, lambda found: f"requests.{MEMORY}" in found["status"].get("used", ()))
     namespace.run(share)
+    assert apply(namespace, workload, "--dry-run=server") == ""
 
     with pytest.raises(AssertionError, match=remedy):
         kubectl_vgpu(cluster, "resize", "p", "--memory", "2Gi")

@@ -253,7 +253,6 @@ webhooks:
       matchExpressions:
         - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, {{ quote .Release.Namespace }}]}
         - {key: manager.nvidia.com/webhook, operator: NotIn, values: ["off"]}
-        - {key: manager.nvidia.com/gpu-memory-budget, operator: DoesNotExist}
     objectSelector:
       matchExpressions:
         - {key: velero.io/exclude-from-backup, operator: Exists}

@@ -121,6 +121,7 @@ class App:
             legacy_domain=self._config.old_names.domain,
             needs_exact_requests=self._has_hints_or_karpenter,
         )
+        claim_quota = ClaimQuotaValidator(self._api, self._cluster, short_form=self._short_usage, legacy=self._quota_usage)
         pods = partial(self._pods.validate_new_pod, planners=(self._short_form.plan_templates, self._old_names.plan_templates))
         return {
             "claims": claims,
@@ -132,12 +133,12 @@ class App:
             "workloads": self._pods.review_workload,
             "metadata": metadata,
             "old-names": self._old_names.mutate,
-            "old-names-workloads": self._old_names.review_workload,
+            "old-names-workloads": partial(self._old_names.review_workload, quotas=claim_quota.explain_planned),
             "old-names-quota": partial(self._old_names.validate_final, legacy_quota),
             "short-form": self._short_form.mutate,
-            "short-form-workloads": self._short_form.review_workload,
+            "short-form-workloads": partial(self._short_form.review_workload, quotas=claim_quota.explain_planned),
             "short-form-quota": partial(self._short_form.validate_final, short_quota),
-            "claim-quota": ClaimQuotaValidator(self._api, self._cluster, short_form=self._short_usage, legacy=self._quota_usage),
+            "claim-quota": claim_quota,
             "spreading": spreading,
             "packing": self._steering.mutate,
             "packing-workloads": self._steering.review_workload,

@@ -31,6 +31,9 @@ from vgpu_webhook.conversion.policy.recreation import plan_patch, plan_template,
 from vgpu_webhook.conversion.policy.settings import Settings
 from vgpu_webhook.conversion.template_store import TemplateStore
 
+type QuotaCheck = Callable[[str, str, Sequence[Document]], Awaitable[Sequence[str]]]
+"""Takes a namespace, and the label and templates of a converted pod. Returns the denials of that namespace's quotas."""
+
 
 class Converter(ABC):
     """Converts the resource names of `settings` to claims.
@@ -84,6 +87,13 @@ class Converter(ABC):
         except ApiUnavailable as exc:
             error = f"cannot create a claim for the pod's GPUs yet, try again: {exc}"
         return AdmissionResponse(errors=(error,)), None
+
+    async def _convert_template(self, review: Review, quotas: QuotaCheck | None) -> tuple[AdmissionResponse, Changes | None]:
+        """Converts a workload's pod template in a dry run."""
+        answer, changes = await self._convert(replace(review, object=pod_of(review.object), is_dry_run=True))
+        if changes and quotas:
+            answer = replace(answer, errors=tuple(await quotas(review.namespace, self._settings.mark, changes.templates)))
+        return answer, changes
 
     @abstractmethod
     def _explain_no_match(self, pod: Document, rejection: str) -> str:
@@ -154,9 +164,10 @@ class Converter(ABC):
 class LegacyConverter(Converter):
     """Converts the legacy resource names of vgpu-manager and HAMi."""
 
-    async def review_workload(self, review: Review) -> AdmissionResponse:
+    async def review_workload(self, review: Review, quotas: QuotaCheck | None = None) -> AdmissionResponse:
         """Warnings about the conversion of a workload's pods. Changes nothing."""
-        return as_warnings(await self.mutate(replace(review, operation="CREATE", object=pod_of(review.object), is_dry_run=True)))
+        answer, _ = await self._convert_template(review, quotas)
+        return as_warnings(answer)
 
     async def serve(self, is_installed: Callable[[], bool]) -> None:
         """Deletes unused templates and recreates missing ones, until cancelled. `is_installed` refers to components/old-names."""
@@ -195,7 +206,7 @@ class ShortFormConverter(Converter):
         super().__init__(api, cluster, unit_mib=1, settings=short_form.SETTINGS, has_packing=lambda: False)
         self._validate = validate
 
-    async def review_workload(self, review: Review) -> AdmissionResponse:
+    async def review_workload(self, review: Review, quotas: QuotaCheck | None = None) -> AdmissionResponse:
         """Returns a workload's warnings, with the errors of the pod validator, which sees no claims in the workload itself.
 
         Only a newly invalid maximum is an error. A larger share alone can cause it, and a rollout would stop the old pods first.
@@ -204,10 +215,10 @@ class ShortFormConverter(Converter):
         known = set(maximum.explain_invalid(pod_of(review.old_object))) if review.operation == "UPDATE" else set()
         if invalid := tuple(error for error in maximum.explain_invalid(pod) if error not in known):
             return AdmissionResponse(errors=invalid)
-        answer, changes = await self._convert(replace(review, object=pod, is_dry_run=True))
+        answer, changes = await self._convert_template(review, quotas)
         if changes:
             spec = next(operation["value"] for operation in changes.patch if operation["path"] == "/spec")
-            errors = (await self._validate({**pod, "spec": spec}, changes.templates)).errors
+            errors = (*answer.errors, *(await self._validate({**pod, "spec": spec}, changes.templates)).errors)
             answer = replace(answer, errors=errors, warnings=(*short_form.explain_fractions(pod), *answer.warnings))
         return as_warnings(answer)
 

@@ -38,9 +38,14 @@ class ExemptionRules:
                     f"the pod's annotation {accounting.settings.mark} does not cover the claim, so create the pod from its "
                     "original manifest, with one set of resource names",
                 )
+        return self.explain_unmarked(quota, marks, requests)
+
+    def explain_unmarked(self, quota: Document, marks: Collection[str], requests: Requests) -> str:
+        """Returns the error for the claims of a pod with these labels, if the quota counts neither them nor the pod."""
         class_keys = {f"{asked.device_class}.deviceclass.resource.k8s.io/devices" for asked in chain(*requests)}
         needs_pod = self.short_form.hard([quota]) or (_limits_gpus(quota) and not class_keys <= quota["spec"]["hard"].keys())
-        return _denial(quota) if needs_pod and not counting else ""
+        is_counted = any(accounting.settings.mark in marks for accounting in self._accountings(quota))
+        return _denial(quota) if needs_pod and not is_counted else ""
 
     def _accountings(self, quota: Document) -> Sequence[Accounting]:
         return [accounting for accounting in (self.short_form, self.legacy) if accounting.hard([quota])]
