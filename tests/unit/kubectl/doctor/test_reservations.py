@@ -13,6 +13,16 @@ IN_USE = "keeps gpu-2 reserved: a container of pod research/first is still runni
 RELEASED = "is no longer in use, and was unprepared"
 
 
+def ago(age_s):
+    return (datetime.now(UTC) - timedelta(seconds=age_s)).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def plugin_started(age_s):
+    plugin = our_pod("dra-plugin", node="node-a", port=9401)
+    plugin["status"]["containerStatuses"] = [{"name": "dra-plugin", "state": {"running": {"startedAt": ago(age_s)}}}]
+    return plugin
+
+
 def event(name, detail, *, age_s):
     return {
         "metadata": {"namespace": "default", "name": f"node-a.{name}.{age_s}"},
@@ -21,7 +31,7 @@ def event(name, detail, *, age_s):
         "type": "Normal" if detail == RELEASED else "Warning",
         "reason": "VgpuClaimStillInUse",
         "message": f"claim research/{name} (uid-{name}) {detail}",
-        "lastTimestamp": (datetime.now(UTC) - timedelta(seconds=age_s)).strftime("%Y-%m-%dT%H:%M:%SZ"),
+        "lastTimestamp": ago(age_s),
     }
 
 
@@ -59,12 +69,19 @@ def test_only_claims_that_are_still_reserved_are_named(terminal):
 
 def test_warning_of_an_earlier_dra_plugin_is_dropped(terminal):
     """The successor repeats a warning that still applies."""
-    plugin, started = our_pod("dra-plugin", node="node-a", port=9401), event("", "", age_s=90)["lastTimestamp"]
-    plugin["status"]["containerStatuses"] = [{"name": "dra-plugin", "state": {"running": {"startedAt": started}}}]
-    terminal.objects["pods"] = [plugin]
+    terminal.objects["pods"] = [plugin_started(90)]
     terminal.objects["events"] = [event("before", IN_USE, age_s=120), event("after", IN_USE, age_s=60)]
 
     assert [finding["said"] for finding in findings(terminal, "research/")] == [Mentions("research/after")]
+
+
+@pytest.mark.parametrize(("others", "expected"), [((), []), ((600,), [Mentions("PID 41")])], ids=["replaced", "on standby"])
+def test_warning_that_was_repeated_during_a_rolling_update_ends_with_its_dra_plugin(terminal, others, expected):
+    """The successor starts beside the old pod, which warns until it exits."""
+    terminal.objects["pods"] = [plugin_started(age_s) for age_s in (150, *others)]
+    terminal.objects["events"] = [event("solver", IN_USE, age_s=120) | {"firstTimestamp": ago(240)}]
+
+    assert [finding["said"] for finding in findings(terminal, "research/")] == expected
 
 
 def test_warning_is_dropped_while_the_next_dra_plugin_has_yet_to_start(terminal):

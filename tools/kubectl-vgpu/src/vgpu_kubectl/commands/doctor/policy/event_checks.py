@@ -6,7 +6,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.commands.doctor.policy.node_checks import nodes_with_shares, nodes_with_writable_disks
 from vgpu_kubectl.model.cluster import read_cluster
-from vgpu_kubectl.model.events import is_before
+from vgpu_kubectl.model.events import is_before, last_seen
 from vgpu_kubectl.model.objects.conditions import is_true
 
 _UNHEALTHY = "VgpuGpuUnhealthy"
@@ -44,14 +44,17 @@ def drop_resolved_by_pods(
 
 
 def drop_of_earlier_processes(events: Iterable[Document], pods: Iterable[Document]) -> Iterator[Document]:
-    """Yields the Events of the dra-plugin that runs now. `pods` are those with dra-plugin.
+    """Yields the Events of the dra-plugins that run now. `pods` are those with dra-plugin.
 
     While the next one has yet to start, no process would report that a state has ended, and a PID may be another process's.
+    An Event belongs to the process that created it. In a rolling update, that one repeats it after its successor has started.
     """
-    newest = {pod["spec"].get("nodeName"): pod for pod in sorted(pods, key=_started)}
+    running_last = sorted(pods, key=lambda pod: (not _started(pod), _started(pod)), reverse=True)
+    oldest = {pod["spec"].get("nodeName"): pod for pod in running_last}
     for event in events:
-        pod = newest.get(event["involvedObject"]["name"], {})
-        if not is_before(event, _started(pod)) and _state(pod).keys().isdisjoint(("waiting", "terminated")):
+        pod = oldest.get(event["involvedObject"]["name"], {})
+        created = {"lastTimestamp": event.get("firstTimestamp") or last_seen(event)}
+        if not is_before(created, _started(pod)) and _state(pod).keys().isdisjoint(("waiting", "terminated")):
             yield event
 
 
