@@ -48,7 +48,7 @@ def test_top_why_and_doctor_describe_the_node(namespace: Namespace, cluster: Clu
     namespace.wait_running(small, dcgm)
     large = _start(namespace, _on_gpu_4("7g.40gb"))
 
-    wait_for_why(cluster, large, "takes 8 memory slices, but at most 4 are free", f"without default/{small}")
+    wait_for_why(cluster, large, "takes 8 memory slices, but at most 4 are left", f"without default/{small}")
     top = kubectl_vgpu(cluster, "top")
     assert top.count(f"{dcgm} (admin)") == 8
     assert f"{cluster.node_name} 4 3g.20gb 0-3 1g.5gb, 1g.10gb, 2g.10gb, 3g.20gb, 4g.20gb" in top

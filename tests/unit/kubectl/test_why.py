@@ -71,21 +71,21 @@ def why(cluster: Snapshot = BUSY, **asked: Any) -> list[str]:
         ),
         pytest.param(
             {"memory": "70Gi", "cores": "10"},
-            "request gpu needs 70Gi and 10 % of the compute of a GPU, but none has that free; "
+            "request gpu needs 70Gi and 10 % of the compute of a GPU, but none has that much allocatable; "
             "the least allocated GPU has 60Gi and 40 % left "
             "(node-a, GPU 1); it would fit on node-a, GPU 0, without default/big",
             id="too little is free",
         ),
         pytest.param(
             {"memory": "1Gi"},
-            "request gpu needs 1Gi and all of the compute of a GPU, but none has that free; "
+            "request gpu needs 1Gi and all of the compute of a GPU, but none has that much allocatable; "
             "the least allocated GPU has 60Gi and 40 % left "
             "(node-a, GPU 1); it would fit on node-a, GPU 1, without default/one, default/two",
             id="no compute was asked for, so all of it",
         ),
         pytest.param(
             {"memory": "35Gi", "cores": "1", "count": 2},
-            "request gpu needs 2 times 35Gi and 1 % of the compute of a GPU on one node, but at most 1 are free there; it "
+            "request gpu needs 2 times 35Gi and 1 % of the compute of a GPU on one node, but at most 1 are allocatable there; it "
             "would fit on node-a without default/small",
             id="several GPUs",
         ),
@@ -288,7 +288,7 @@ def test_pods_that_ask_the_classic_way_wait_for_a_node_with_enough() -> None:
     cluster = snapshot_of([], [], [classic_node("node-a", 8), classic_node("node-b", 4)], pods)
 
     assert verdict(cluster, limits={"nvidia.com/gpu": "4"}).reasons == [
-        "it requests 4 nvidia.com/gpu, but the most that a node has free is 3 of 4, on node-b; it would fit on node-a without "
+        "it requests 4 nvidia.com/gpu, but the most that a node has left is 3 of 4, on node-b; it would fit on node-a without "
         "default/a"
     ]
     assert verdict(cluster, limits={"nvidia.com/gpu": "3"}).fits

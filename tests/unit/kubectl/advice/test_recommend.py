@@ -373,7 +373,7 @@ def test_share_that_only_the_budget_holds_back_could_borrow(shares):
         "    GPU 3 of node-a has 40Gi left.",
         "    The namespace's GPU budget has 3Gi left.",
         "    Shrink or stop another pod of the namespace, or ask an administrator to raise the budget.",
-        "    It could borrow that free memory with `manager.nvidia.com/max-memory: 47Gi`.",
+        "    It could borrow the missing memory with `manager.nvidia.com/max-memory: 47Gi`.",
         Mentions("Borrowing must be enabled on its node, and a borrower is killed when a share needs its memory"),
     ]
 

@@ -58,7 +58,7 @@ def test_strategy_is_followed_by_its_risk_and_the_competitors(tenant):
     add_pending(tenant.terminal, "no-gpu", "default", containers=[{"name": "main"}])
     assert tenant.why("new")[0].partition("predecessor default/old; ")[2] == (
         "set maxSurge: 0 and maxUnavailable: 1 in spec.strategy.rollingUpdate; risk: a running pod stops first, and if a "
-        "pending pod of any namespace takes its GPU, that replica is down until a GPU is free again "
+        "pending pod of any namespace takes its GPU, that replica is down until a GPU has room again "
         "(you cannot see the pending pods of other namespaces)"
     )
 

@@ -44,8 +44,8 @@ def test_fragmentation_is_explained_with_what_would_fit() -> None:
     found = on(ONE, HOLES, profile("4g.40gb"))
 
     assert found.reasons == [
-        "request r0 needs a MIG device (4g.40gb), but the free memory slices are fragmented: node-a, GPU 0 has 0-1, 3-5, 7 "
-        "free, and 4g.40gb needs 0-3; these instances block it: 1g.10gb at 2 (default/left); it would fit on node-a, GPU 0, "
+        "request r0 needs a MIG device (4g.40gb), but the remaining memory slices are fragmented: node-a, GPU 0 has 0-1, 3-5, 7 "
+        "left, and 4g.40gb needs 0-3; these instances block it: 1g.10gb at 2 (default/left); it would fit on node-a, GPU 0, "
         "without default/left",
         STILL_FITS,
     ]
@@ -57,9 +57,9 @@ def test_fragmentation_is_explained_with_what_would_fit() -> None:
     [
         (memory("20Gi"), ("with 20Gi (3g.40gb)", "fragmented", "needs 0-3 or 4-7"), 1),
         (memory("80Gi"), ("the largest profile that it can get is 7g.80gb with 81152Mi",), 0),
-        (profile("7g.80gb"), ("takes 8 memory slices, but at most 6 are free",), 2),
+        (profile("7g.80gb"), ("takes 8 memory slices, but at most 6 are left",), 2),
         (profile("3g.20gb"), ("3g.20gb, which no node publishes", "3g.40gb (40448Mi)"), 0),
-        (profile("2g.20gb", count=3), ("at most 2 are free",), 1),
+        (profile("2g.20gb", count=3), ("at most 2 are allocatable",), 1),
         (request("mig-manager", allocationMode="All"), ("placements overlap; request a count",), 0),
     ],
 )
@@ -75,7 +75,7 @@ def test_twelve_memory_slices_are_allocated_and_explained() -> None:
 
     assert [on(slices, [], profile("1g.24gb", count=count)).fits for count in (4, 5)] == [True, False]
     assert on(slices, held, profile("2g.48gb")).reasons == [
-        Mentions("has 0-2, 6-8 free, and 2g.48gb needs 0-5 or 6-11"),
+        Mentions("has 0-2, 6-8 left, and 2g.48gb needs 0-5 or 6-11"),
         "one MIG device of these profiles would fit: 1g.24gb (24192Mi)",
     ]
 
@@ -95,14 +95,14 @@ def test_static_instance_with_a_suffix_fits_beside_placements(name: str, has_roo
 def test_a_full_gpu_suggests_no_profile() -> None:
     found = on(ONE, [claim("all", "all", device="gpu-0-mig-0-0-8")], memory("1Gi"))
 
-    assert found.reasons == [Mentions("no GPU that could serve it has a free memory slice", "without default/all")]
+    assert found.reasons == [Mentions("no GPU that could serve it has a memory slice left", "without default/all")]
 
 
 def test_a_static_instance_is_named_instead_of_the_taint_that_it_causes() -> None:
     slices = published("node-a", with_instance(dynamic_gpu(0), "1g.10gb", 0), settings=pool_settings())
 
     assert on(slices, [], profile("4g.40gb")).reasons == [
-        Mentions("has 1-7 free", "block it: 1g.10gb at 0"),
+        Mentions("has 1-7 left", "block it: 1g.10gb at 0"),
         Mentions("did not create", "(node-a, GPU 0: 1g.10gb at 0)", "only an administrator"),
         Mentions("would fit", "3g.40gb"),
     ]

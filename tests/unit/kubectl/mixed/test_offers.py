@@ -20,7 +20,7 @@ def test_share_is_offered_for_all_replicas_and_moves_them(mixed):
     mixed.deployment("", "", "", "")
 
     assert mixed.why("Deployment/web") == [
-        Mentions("the most that a node has free is 0 of 2, on node-b"),
+        Mentions("the most that a node has left is 0 of 2, on node-b"),
         "if a share of 8Gi is enough, the pool has room for all 4 replicas; to move them there, in deployment/web, add "
         f"`manager.nvidia.com/memory: 8Gi` to the limits of container main: `{SET}8Gi`",
     ]

@@ -163,4 +163,4 @@ def test_gpu_with_memory_but_no_compute_names_the_ratio(user: User, gpu: Crowded
 
     message = user.rejected("--memory 12Gi")
 
-    assert ("deviceCoresRatio" in message, "if the GPU has free memory" in message) == (True, not is_visible)
+    assert ("deviceCoresRatio" in message, "if the GPU has allocatable memory" in message) == (True, not is_visible)

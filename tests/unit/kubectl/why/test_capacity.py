@@ -50,7 +50,7 @@ def test_selected_gpu_is_named_with_its_holder(selector: str) -> None:
 
     assert verdict(cluster, claim_for(share(8, 10, selector))).reasons == [
         "request r0, whose selectors match 1 of the GPUs (NVIDIA L4), needs 8Gi and 10 % of the compute of a GPU, but none "
-        "has that free; the least allocated GPU has 2074Mi and 90 % left (node-a, GPU 5); "
+        "has that much allocatable; the least allocated GPU has 2074Mi and 90 % left (node-a, GPU 5); "
         "it would fit on node-a, GPU 5, without default/holder"
     ]
 

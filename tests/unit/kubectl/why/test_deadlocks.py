@@ -159,7 +159,7 @@ def test_gang_for_which_the_free_room_is_held_is_named_to_a_small_job(tenant: Te
 
 @pytest.mark.parametrize(
     ("kind", "verdict"),
-    [("StatefulSet", Mentions("StatefulSet default/db (1 of 3 pods started)")), ("ReplicaSet", Mentions("within seconds"))],
+    [("StatefulSet", Mentions("StatefulSet default/db (1 of 3 pods started)")), ("ReplicaSet", Mentions("within a minute"))],
 )
 def test_room_is_held_for_pods_that_are_only_stated(tenant: Tenant, kind: str, verdict: str) -> None:
     tenant.set_budget(memory="80Gi")

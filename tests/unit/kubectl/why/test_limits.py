@@ -106,7 +106,7 @@ def test_budget_is_followed_until_it_has_room_again(tenant: Tenant) -> None:
 
     tenant.objects["resourceclaims"].clear()
     assert tenant.why("new")[:2] == [
-        "the GPU budget of its namespace rejected it, but has room for it now, so it starts within seconds"
+        "the GPU budget of its namespace rejected it, but has room for it now, so it starts within a minute"
     ]
 
     del tenant.objects["resourceclaims"]

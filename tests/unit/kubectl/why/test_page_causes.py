@@ -167,7 +167,7 @@ def set_up(tenant, arrange, *, is_administrator):
         (preempting, "it preempts 1 pod", TOO_LARGE),
         (deleted_claim, *["the ResourceClaim that Kubernetes generated for it was deleted"] * 2),
         (missing_claim, *["its ResourceClaim shared does not exist in the namespace default"] * 2),
-        (expired_events, "free capacity is unknown", "Kubernetes reports: 0/1 nodes"),
+        (expired_events, "the room is unknown", "Kubernetes reports: 0/1 nodes"),
         (companion, NO_GPU, TOO_LARGE),
         (uncreated_claim, NOT_CREATED, NOT_CREATED),
         (uncreated_claim_of_short_form, *["its ResourceClaim has not been created yet"] * 2),

@@ -30,7 +30,9 @@ def why(percent: int, *claims: Object, created_on_mib: int = 22554, held_mib: in
 def test_half_that_has_no_room_is_told_its_amount() -> None:
     reasons = why(50, claim("a", "holder", device="vgpu-0", gib=20, cores=10), held_mib=768)
 
-    assert reasons[0] == Mentions("container main needs 11277Mi and 10 % of the compute of a GPU, but none has that free")
+    assert reasons[0] == Mentions(
+        "container main needs 11277Mi and 10 % of the compute of a GPU, but none has that much allocatable"
+    )
     assert Mentions(f"container main has {PERCENT}: 50") in reasons
 
 

@@ -136,7 +136,7 @@ def test_answer_can_be_read_at_80_columns(terminal):
 
     assert terminal.show("why", "deployment/web", columns=80) == [
         "Container main needs 16Gi and 10 % of the compute of a GPU, but none has that",
-        "free.",
+        "much allocatable.",
         "  The least allocated GPU has 8Gi and 80 % left (node-a, GPU 0).",
         "Its running replicas have used up to 16Gi each, so a smaller share is not",
         "enough.",

@@ -184,7 +184,7 @@ class Adviser:
         parts = (part for usage in others for part in usage.parts if part.device == f"vgpu-{share.gpu}")
         unused = ((part.memory_limit_bytes or 0) - part.memory_used_bytes for part in parts if part.memory_used_bytes is not None)
         if least_bytes <= reach_bytes:
-            yield markup(t"it could borrow that free memory with `{MAX_MEMORY}: {format_quantity(wanted.memory_bytes)}`")
+            yield markup(t"it could borrow the missing memory with `{MAX_MEMORY}: {format_quantity(wanted.memory_bytes)}`")
         elif wanted.memory_bytes <= reach_bytes + sum(max(amount, 0) for amount in unused):
             yield "the other shares use less than they hold, so if they take turns, smaller shares could borrow the rest"
         else:

@@ -13,8 +13,8 @@ from vgpu_kubectl.model.messages.explanation import Because, Clause, Explanation
 from vgpu_kubectl.model.objects.workloads import owner_of
 
 _TAKEN = "if a pending pod of any namespace takes"
-OUTAGE = f"a running pod stops first, and {_TAKEN} its GPU, that replica is down until a GPU is free again"
-DELETION = f"the pod loses its files outside persistent volumes, and {_TAKEN} its GPU, it cannot start until a GPU is free again"
+OUTAGE = f"a running pod stops first, and {_TAKEN} its GPU, that replica is down until a GPU has room again"
+DELETION = f"the pod loses its files outside persistent volumes, and {_TAKEN} its GPU, it cannot start until a GPU has room again"
 SHRINKING = f"{_TAKEN} the released capacity, the share cannot grow back"
 # It precedes the command that labels a node for vgpu-manager.
 SECOND_STACK = markup("two stacks would allocate the same GPUs (docs/migrate/node-by-node.md), so if no other serves that node")

@@ -218,7 +218,10 @@ def _no_room_to_resize(target: Target, choice: StepChooser, step: ResizeStep, *,
         condition = "" if is_free_known else ", if the GPU has room"
         details.append(markup(t"the closest size that fits is {format_flags(closest[0], choice.command)}{condition}"))
     elif choice.is_growth and any(obstacle.is_gpu_full for obstacle in obstacles) and share.own.cores_percent < WHOLE_PERCENT:
-        details += [markup(t"if the GPU has free memory but no free compute, {capacity.RATIO_ADVICE}"), capacity.DRY_RUN_ADVICE]
+        details += [
+            markup(t"if the GPU has allocatable memory but no compute left, {capacity.RATIO_ADVICE}"),
+            capacity.DRY_RUN_ADVICE,
+        ]
     if not choice.is_growth or (len(share.extensions) >= MAX_EXTENSIONS and not closest):
         details += choice.explain_smaller_sizes(after, choice.command)
     return NoRoom(format_with_details(f"cannot resize {target} from {share.limit} to {after}", details), _advised(share, closest))

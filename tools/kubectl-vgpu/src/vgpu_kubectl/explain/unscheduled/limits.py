@@ -114,7 +114,8 @@ def _explain_budget(api: Api, pod: Document, claims: Sequence[Document], denial:
     if not denial:
         return []
     if excesses == []:
-        soon = f"{limits.BUDGET} rejected it, but has room for it now, so it starts within seconds"
+        # The webhook keeps the room of a lost pod for half a minute, for its replacement.
+        soon = f"{limits.BUDGET} rejected it, but has room for it now, so it starts within a minute"
         return [Reason(Cause.OBSTACLE, soon, subject=limits.BUDGET_HAS_ROOM)]
     return _without_amounts("", denial, pod, claims, view)
 

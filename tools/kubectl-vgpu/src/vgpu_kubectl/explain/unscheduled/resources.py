@@ -105,7 +105,7 @@ def explain_resources(placement: Placement) -> Iterator[Part]:
             total = int(best.allocatable[name])
             unhealthy = int(best.capacity.get(name, total)) - total
             yield It(
-                f"requests {count} {name}, but the most that a node has free is {free} of {total}, on {best.name}"
+                f"requests {count} {name}, but the most that a node has left is {free} of {total}, on {best.name}"
                 + (f" (and {unhealthy} unhealthy)" if unhealthy > 0 else "")
             )
 

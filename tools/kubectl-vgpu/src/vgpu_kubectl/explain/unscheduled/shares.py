@@ -294,7 +294,7 @@ def _shortage(request: Request, matching: _ByNode, placement: Placement) -> Part
     if not usable:
         return ", but no GPU that could serve it is schedulable"
     if request.constraints and any(placement.fits_alone(replace(request, constraints=()), node) for node in matching):
-        return f", but no node has that free{_under([request])}"
+        return f", but no node has that much allocatable{_under([request])}"
     if not asked.count:
         return " on every matching device of a node (allocationMode: All), but each node has one that is unavailable"
     if asked.count > 1:
@@ -302,7 +302,7 @@ def _shortage(request: Request, matching: _ByNode, placement: Placement) -> Part
         most = next(
             (smaller.asked.count for smaller in fewer if any(placement.fits_alone(smaller, node) for node in matching)), 0
         )
-        return f" on one node, but at most {most} are free there"
+        return f" on one node, but at most {most} are allocatable there"
     if not all(device.is_shared and device.capacities.keys() == set(CAPACITIES) for _, device in usable):
         return (
             f", but all {len(usable)} are in use" if usable[1:] else f", but the only one is in use ({shown_place(usable[0][1])})"
@@ -311,7 +311,7 @@ def _shortage(request: Request, matching: _ByNode, placement: Placement) -> Part
     free, device = max(rooms, key=lambda pair: pair[0])
     memory, cores = free.memory_bytes, free.cores_percent
     left = f"{format_quantity(memory)} and {cores} % left ({shown_place(device)})"
-    fact = Explanation(", but none has that free", f"the least allocated GPU has {left}")
+    fact = Explanation(", but none has that much allocatable", f"the least allocated GPU has {left}")
     if memory < (asked.memory_bytes or _memory_bytes(device)):
         return fact
     ratio = int(device.capacities["cores"].total)

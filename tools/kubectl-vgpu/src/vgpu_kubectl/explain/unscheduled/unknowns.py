@@ -38,7 +38,7 @@ def explain_hidden(placement: Placement) -> Iterator[Reason]:
         "DeviceClasses": unserved(placement),
     }
     if hidden := [kind for kind, is_needed in needs.items() if is_needed and kind.lower() in snapshot.hidden]:
-        yield Reason(Cause.HIDDEN_CAPACITY, f"free capacity is unknown, because you lack permission to list {', '.join(hidden)}")
+        yield Reason(Cause.HIDDEN_CAPACITY, f"the room is unknown, because you lack permission to list {', '.join(hidden)}")
 
 
 def explain_impossible(placement: Placement) -> Iterator[Explanation]:

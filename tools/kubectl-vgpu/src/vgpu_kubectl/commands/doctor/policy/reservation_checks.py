@@ -19,7 +19,7 @@ _END_THE_PROCESS = markup(
 )
 _DELETE_THE_POD = markup(
     "delete that pod, wait a minute, and create it again; until then its containers cannot start, or they run on a GPU that "
-    "the scheduler counts as free: "
+    "the scheduler counts as allocatable: "
     "docs/operate/failure-modes.md#stale-allocations"
 )
 ADVICE_BY_REASON = {STILL_IN_USE: _END_THE_PROCESS, STALE_ALLOCATION: _DELETE_THE_POD}

@@ -95,13 +95,13 @@ def explain_slices(asked: RequestedDevices, usable: Sequence[tuple[Node, PoolDev
     size = f" with {asked.shown_memory}" if asked.memory_bytes else ""
     who, count = f"{asked.who} needs a MIG device{size} ({profile})", len(ranges[0])
     if not gpu.free:
-        return f"{who}, but no GPU that could serve it has a free memory slice"
+        return f"{who}, but no GPU that could serve it has a memory slice left"
     if len(gpu.free) < count:
-        return f"{who}, which takes {count} memory slices, but at most {len(gpu.free)} are free on one GPU ({gpu.place})"
+        return f"{who}, which takes {count} memory slices, but at most {len(gpu.free)} are left on one GPU ({gpu.place})"
     blocking = [_shown(instance, holders) for instance, holders in gpu.instances.items() if _overlaps(instance, ranges)]
     return Explanation(
-        f"{who}, but the free memory slices are fragmented: {gpu.place} has {format_slices(gpu.free)} free, and {profile} needs "
-        f"{' or '.join(map(format_slices, ranges))}",
+        f"{who}, but the remaining memory slices are fragmented: {gpu.place} has {format_slices(gpu.free)} left, "
+        f"and {profile} needs {' or '.join(map(format_slices, ranges))}",
         listed_as_clauses(blocking).after("these instances block it: "),
     )
 
