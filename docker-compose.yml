@@ -31,6 +31,7 @@ services:
       VGPU_CLAIMS_FROM: /etc/vgpu-claims
       VGPU_DRIVER_ROOT: /driver-root
       VGPU_HOST_DRIVER_ROOT: /
+    cap_add: [KILL]
     security_opt: [no-new-privileges:true]
     # NVML opens /dev/nvidiactl and /dev/nvidia<N>. Their major number is always 195.
     device_cgroup_rules: ["c 195:* rw"]

@@ -148,10 +148,10 @@ def test_every_container_has_a_read_only_root_and_starts_from_no_capability(path
         assert context["capabilities"]["drop"] == ["ALL"]
 
 
-def test_no_container_has_a_capability() -> None:
+def test_only_dra_plugin_has_a_capability() -> None:
     added = {name: c["securityContext"]["capabilities"].get("add", []) for name, c in _containers(_pod()).items()}
 
-    assert added == {"dra-plugin": [], "nri-plugin": [], "nri-plugin-spare": [], "registry": []}
+    assert added == {"dra-plugin": ["KILL"], "nri-plugin": [], "nri-plugin-spare": [], "registry": []}
 
 
 def test_standby_nri_plugin_is_the_same_but_for_its_port() -> None:

@@ -373,7 +373,7 @@ def test_driver_memory_limits_add_a_gate_and_a_writable_cgroup_mount_but_no_capa
     assert _gates(objects).is_on(feature_gates.Gate.DRIVER_LIMITS)
     assert _gates_off(objects) == {"DevicePluginClientMode"}
     assert {"name": "cgroup", "mountPath": "/sys/fs/cgroup"} in dra["volumeMounts"]
-    assert dra["securityContext"]["capabilities"] == {"drop": ["ALL"]}
+    assert dra["securityContext"]["capabilities"] == {"drop": ["ALL"], "add": ["KILL"]}
 
 
 def test_without_nvidias_runtime_those_that_need_the_driver_are_privileged(overlay: Path) -> None:

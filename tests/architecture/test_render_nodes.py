@@ -212,7 +212,7 @@ def test_components_that_kill_add_their_flag_and_a_writable_cgroup_mount_but_no_
     dra = next(container for container in pod["containers"] if container["name"] == "dra-plugin")
     assert (_env(pod).get("VGPU_STOP_OVERRUNS"), _env(pod).get("VGPU_BORROWING")) == (stop_overruns, borrowing)
     assert {"name": "cgroup", "mountPath": "/sys/fs/cgroup"} in dra["volumeMounts"]
-    assert dra["securityContext"]["capabilities"] == {"drop": ["ALL"]}
+    assert dra["securityContext"]["capabilities"] == {"drop": ["ALL"], "add": ["KILL"]}
 
 
 def _quotas(objects: list[Object]) -> dict[str, str]:

@@ -83,7 +83,7 @@ def test_a_component_after_the_overlay_extends_the_scc(tmp_path: Path) -> None:
     objects = _kustomize(tmp_path, "openshift", ["library-set", "gpu-hotplug", "monitor-virtual-memory"])
 
     assert _admits_all(objects)
-    assert objects[f"{SCC}/vgpu-manager-host"]["allowedCapabilities"] == ["MKNOD"]
+    assert objects[f"{SCC}/vgpu-manager-host"]["allowedCapabilities"] == ["KILL", "MKNOD"]
 
 
 def test_the_scc_of_the_chart_allows_extra_volumes() -> None:

@@ -44,11 +44,11 @@ def _of_kernel(pid: int) -> dict[str, str]:
     return {name: value.strip() for name, _, value in lines}
 
 
-def test_no_container_has_a_capability_and_registry_is_a_user_of_its_own(vgpu: VgpuCluster) -> None:
+def test_only_dra_plugin_has_a_capability_and_registry_is_a_user_of_its_own(vgpu: VgpuCluster) -> None:
     seen = {daemon.name: _of_kernel(daemon.pid) for daemon in vgpu.stack.daemons}
 
     assert {name: (status["Uid"].split()[0], int(status["CapEff"], 16)) for name, status in seen.items()} == {
-        "dra-plugin": ("0", 0),
+        "dra-plugin": ("0", 1 << 5),  # CAP_KILL
         "nri-plugin": ("0", 0),
         "registry": ("61871", 0),
     }

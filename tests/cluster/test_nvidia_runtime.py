@@ -77,7 +77,7 @@ def test_exporter_sees_the_gpu_once_it_follows_the_advice(node: OneNode) -> None
 
 @pytest.mark.timeout(900)
 def test_container_that_starts_before_our_pod_loses_its_gpus_or_is_reported(node: OneNode) -> None:
-    """dra-plugin cannot signal another user's process. The pod `older` has run since before the installation."""
+    """The pod `older` has run since before the installation."""
     cluster, user = node.cluster, {"securityContext": {"runAsUser": 1000}}
     kubectl(cluster, "label", "node", NODE, f"{LABEL.partition('=')[0]}-")
     node.shell("kubectl wait --for=delete pod -n vgpu-manager -l app.kubernetes.io/component=node --timeout=3m")
@@ -88,13 +88,14 @@ def test_container_that_starts_before_our_pod_loses_its_gpus_or_is_reported(node
     cluster.containerd.restart()
     kubectl(cluster, "label", "node", NODE, LABEL)
 
-    wait_until(lambda: _restarts(node, "early") and is_ready(node.pods()["early"]), "early has restarted", timeout_s=240)
-    assert _with_gpus(node, "early", "user", "older") == ["user", "older"]
-    assert [_restarts(node, name) for name in ("early", "user", "older")] == [1, 0, 0]
-    for name in ("user", "older"):
-        why = _wait_for_output(node, f"kubectl vgpu why {name}", "without a request and without limits")
-        assert "gets none" not in why
-    assert "default/early" not in _wait_for_output(node, "kubectl vgpu doctor", "default/older/main, default/user/main")
+    def have_restarted() -> bool:
+        return all(_restarts(node, name) and is_ready(node.pods()[name]) for name in ("early", "user"))
+
+    wait_until(have_restarted, "both containers have restarted", timeout_s=240)
+    assert _with_gpus(node, "early", "user", "older") == ["older"]
+    assert [_restarts(node, name) for name in ("early", "user", "older")] == [1, 1, 0]
+    assert "gets none" not in _wait_for_output(node, "kubectl vgpu why older", "without a request and without limits")
+    assert "default/early" not in _wait_for_output(node, "kubectl vgpu doctor", "default/older/main")
 
 
 def _wait_for_output(node: OneNode, command: str, text: str) -> str:

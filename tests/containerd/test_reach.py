@@ -85,6 +85,12 @@ DRA_PLUGIN: Table = {
         "open the node's terminals",
     ),
     _ROOT: (*_ROOTS_PROCESSES, "signal nri-plugin", "signal nri-plugin-spare"),
+    "It stops a container of any user that has got GPUs without a request.": (
+        "use the capability KILL",
+        "signal a tenant's other users",
+        "signal the node's other users",
+        "signal registry",
+    ),
     _DEBUG: _DEBUG_SOCKETS,
 }
 

@@ -111,6 +111,8 @@ spec:
             allowPrivilegeEscalation: false
             capabilities:
               drop: [ALL]
+              # To stop a container of any user that got GPUs without a request while nri-plugin was not connected.
+              add: [KILL]
           volumeMounts:
             - {name: manager, mountPath: /etc/vgpu-manager}
             - {name: partitions, mountPath: /run/vgpu-manager/partitions}

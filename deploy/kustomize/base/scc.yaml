@@ -7,7 +7,7 @@ metadata:
 allowHostPID: true
 allowPrivilegedContainer: false
 allowPrivilegeEscalation: false
-allowedCapabilities: []
+allowedCapabilities: [KILL]
 requiredDropCapabilities: [ALL]
 # Root and registry's user. An SCC cannot list two UIDs.
 runAsUser: {type: MustRunAsRange, uidRangeMin: 0, uidRangeMax: 61871}

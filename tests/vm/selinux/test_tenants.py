@@ -182,7 +182,7 @@ async def test_files_of_the_installer_inherit_the_label(node: VgpuNode) -> None:
 
 @pytest.fixture
 async def foreign_library(node: VgpuNode) -> AsyncIterator[None]:
-    """Only its owner may relabel a file, because dra-plugin has no capabilities."""
+    """Only its owner may relabel a file, because dra-plugin lacks CAP_FOWNER."""
     shutil.chown(LIBRARY, 1000)
     yield
     shutil.chown(LIBRARY, 0)

@@ -168,9 +168,7 @@ spec:
             allowPrivilegeEscalation: false
             capabilities:
               drop: [ALL]
-              {{- if get $enabled "gpu-hotplug" }}
-              add: [MKNOD]
-              {{- end }}
+              add: [KILL{{ if get $enabled "gpu-hotplug" }}, MKNOD{{ end }}]
             {{- end }}
           volumeMounts:
             - {name: manager, mountPath: /etc/vgpu-manager}

@@ -13,5 +13,5 @@ spec:
           command: [python, -m, vgpu_daemon.keeper, vgpu_dra, "--feature-gates=$(VGPU_FEATURE_GATES),GPUHotplug=true"]
           securityContext:
             capabilities:
-              # Each hotplug container gets its own device nodes.
-              add: [MKNOD]
+              # Each hotplug container gets its own device nodes. This list replaces that of the base.
+              add: [KILL, MKNOD]

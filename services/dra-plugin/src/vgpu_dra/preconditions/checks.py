@@ -1,4 +1,4 @@
-"""Reads what `policy` needs from inside dra-plugin's container, which has the host's /proc and no capabilities."""
+"""Reads what `policy` needs from inside dra-plugin's container, which has the host's /proc and only CAP_KILL."""
 
 import math
 from collections.abc import Callable
