@@ -44,7 +44,10 @@ async def test_pod_references_a_new_template_in_the_configured_unit(bench: Bench
     (name,) = bench.server.names(TEMPLATES)
     assert f'"resourceClaimTemplateName": "{name}"' in json.dumps(answer.patch)
     assert stored_memory(bench) == "4096Mi"
-    assert bench.server.get(TEMPLATES, name, "lab")["metadata"]["labels"] == {"manager.nvidia.com/old-names-of": "2026-03-10"}
+    assert bench.server.get(TEMPLATES, name, "lab")["metadata"]["labels"] == {
+        "manager.nvidia.com/old-names-of": "2026-03-10",
+        "velero.io/exclude-from-backup": "true",
+    }
 
 
 async def test_percentage_refers_to_the_gpus_that_can_be_shared(bench: Bench, mutator: LegacyConverter) -> None:

@@ -75,7 +75,8 @@ class Markup(str):
 def markup(source: Template | LiteralString) -> str:
     """Returns the text of a literal or a template string. In its literal parts, backticks enclose code, and a path is a link."""
     stretches: list[list[str | Interpolation[object]]] = [[]]
-    for part in source if isinstance(source, Template) else [source]:
+    template = source if isinstance(source, Template) else Template(source)
+    for part in template:
         first, *others = part.split("`") if isinstance(part, str) else [part]
         stretches[-1].append(first)
         stretches += ([other] for other in others)
