@@ -115,7 +115,7 @@ class Verdict:
 
 
 def evaluate(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> Verdict:
-    fit = evaluate_pending(pod, claims, snapshot, view=None)
+    fit = evaluate_pending(pod, claims, snapshot, None, snapshot.ties_of(pod, claims))
     return Verdict(reasons=list(map(as_text, select(fit.reasons))), fits=fit.fits, fits_without=fit.fits_without)
 
 

@@ -1,8 +1,11 @@
 """Pods that are alike share an evaluation on the page, and no pod gets the cause of another."""
 
+import json
+
 import pytest
 
 from vgpu_kubectl.commands.ui import list_reader
+from vgpu_kubectl.commands.ui.likeness import SharedAnswers
 from vgpu_testkit.kubectl.documents import CLASSES, share_device, slice_of
 from vgpu_testkit.kubectl.in_process import waiting_on_page
 from vgpu_testkit.kubectl.tenant import NO_ROOM, Tenant
@@ -31,6 +34,49 @@ def test_replica_is_not_given_the_volume_of_its_sibling(tenant) -> None:
     ]
 
 
+def test_replica_is_not_given_the_ephemeral_volume_of_its_sibling(tenant) -> None:
+    """The replicas' specs are equal. Only the name of each leads to its volume."""
+    job = tenant.workload("Job", "train", 8)
+    for name, zone in (("train-0", "b"), ("train-1", "c")):
+        bind_volume(tenant, tenant.pending(name, 8, NO_ROOM, job), zone=zone, is_ephemeral=True)
+
+    assert [reasons[0] for reasons in waiting_on_page(tenant.terminal).values()] == [
+        f"it cannot be scheduled to any GPU node (node-a: its PersistentVolume {name}-data cannot be used there)"
+        for name in ("train-0", "train-1")
+    ]
+
+
+@pytest.mark.parametrize(
+    "read",
+    [
+        lambda pod: pod["metadata"]["name"].upper(),
+        lambda pod: pod["metadata"].get("creationTimestamp"),
+        lambda pod: len(pod["metadata"]["labels"]),
+        lambda pod: sorted(pod["metadata"]["labels"]),
+        lambda pod: "only-second" in pod["metadata"]["labels"],
+        lambda pod: pod["metadata"]["labels"] == {"app": "train"},
+        lambda pod: pod["metadata"]["labels"] != {"app": "train"},
+        lambda pod: (pod["metadata"]["labels"] | {}).get("only-second"),
+        lambda pod: bool(pod["metadata"]["annotations"]),
+        lambda pod: pod["spec"]["containers"][0]["image"],
+        lambda pod: json.dumps(pod["spec"]),
+        lambda pod: repr(pod["spec"]),
+        lambda pod: {**pod["spec"]}["hostname"],
+    ],
+)
+def test_whatever_an_evaluation_reads_tells_pods_apart(read) -> None:
+    def pod(name: str, labels: dict[str, str]):
+        metadata = {"name": name, "creationTimestamp": name, "labels": {"app": "train", **labels}, "annotations": labels}
+        return {"metadata": metadata, "spec": {"hostname": f"{name}x", "containers": [{"image": f"{name}:1"}]}}
+
+    pods, answers = [pod("first", {}), pod("second", {"only-second": "x"})], SharedAnswers(limit=2)
+
+    found = [answers.find(each, [], lambda pod, _claims: hash(str(read(pod)))) for each in pods]
+
+    assert found == [hash(str(read(each))) for each in pods]
+    assert found[0] != found[1]
+
+
 def test_replica_is_not_given_the_denial_of_its_sibling(tenant) -> None:
     job = tenant.workload("Job", "train", 8)
     for name in ("train-0", "train-1"):
@@ -39,17 +85,36 @@ def test_replica_is_not_given_the_denial_of_its_sibling(tenant) -> None:
     assert [reasons[0].rpartition(" ")[2] for reasons in waiting_on_page(tenant.terminal).values()] == ["train-0", "train-1"]
 
 
-@pytest.mark.parametrize(("budget", "evaluator"), [("1Ti", "evaluate_pending"), ("20Gi", "explain_limits")])
-def test_pods_of_an_indexed_job_are_evaluated_once(tenant, monkeypatch, budget, evaluator) -> None:
+@pytest.mark.parametrize("kind", ["Job", "StatefulSet", "ReplicaSet"])
+@pytest.mark.parametrize(
+    ("obstacle", "evaluator"),
+    [
+        ("room", "evaluate_pending"),
+        ("hidden room", "evaluate_pending"),
+        ("budget", "explain_limits"),
+        ("quota", "explain_limits"),
+    ],
+)
+def test_replicas_are_evaluated_once(tenant, monkeypatch, kind, obstacle, evaluator) -> None:
+    """They differ in all that real replicas do."""
     evaluate, calls = getattr(list_reader, evaluator), []
     monkeypatch.setattr(list_reader, evaluator, lambda *args, **kwargs: calls.append(args) or evaluate(*args, **kwargs))
-    tenant.set_budget(memory=budget)
-    job = tenant.workload("Job", "train", 50)
-    tenant.running("train-first", 50, job)
+    tenant.set_budget(memory="20Gi" if obstacle == "budget" else "1Pi")
+    if obstacle == "hidden room":
+        tenant = Tenant(tenant.terminal)
+    owner = tenant.workload("Deployment" if kind == "ReplicaSet" else kind, "train", 50)
+    owner = tenant.revision(owner, 1, 50) if kind == "ReplicaSet" else owner
+    tenant.running("train-first", 50, owner)
     for index in range(110):
-        name = f"train-{index}"
-        pod = tenant.pending(name, 50, NO_ROOM, job, hostname=name, volumes=[{"name": f"token-{index}", "projected": {}}])
-        pod["metadata"] |= {"labels": {"batch.kubernetes.io/job-completion-index": str(index)}}
+        name, indexed = f"train-{index}", {"batch.kubernetes.io/job-completion-index": str(index)}
+        spec = {"hostname": name, "volumes": [{"name": f"token-{index}", "projected": {}}]}
+        if obstacle == "quota":
+            pod = tenant.unclaimed(name, 50, owner, **spec)
+            tenant.warn(pod, "FailedResourceClaimCreation", "exceeded quota: gpus")
+        else:
+            message = NO_ROOM if obstacle == "hidden room" else NO_ROOM.replace("1", str(index))
+            pod = tenant.pending(name, 50, message, owner, **spec)
+        pod["metadata"] |= {field: (pod["metadata"][field] or {}) | indexed for field in ("labels", "annotations")}
         pod["metadata"]["creationTimestamp"] = f"2026-01-01T00:00:{index % 60:02}Z"
 
     causes = {reasons[0] for reasons in waiting_on_page(tenant.terminal).values()}
@@ -59,7 +124,7 @@ def test_pods_of_an_indexed_job_are_evaluated_once(tenant, monkeypatch, budget, 
 
 def test_workloads_without_a_scheduled_replica_are_evaluated_once(tenant, monkeypatch) -> None:
     evaluate, calls = list_reader.evaluate_pending, []
-    monkeypatch.setattr(list_reader, "evaluate_pending", lambda *args: calls.append(args) or evaluate(*args))
+    monkeypatch.setattr(list_reader, "evaluate_pending", lambda *args, **kwargs: calls.append(args) or evaluate(*args, **kwargs))
     for name in ("first", "second"):
         tenant.pending(f"{name}-0", 90, NO_ROOM, tenant.workload("Job", name, 90))
 

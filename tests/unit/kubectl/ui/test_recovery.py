@@ -65,7 +65,7 @@ class RandomCluster:
                     variant, {}
                 )
                 if variant == "volume":
-                    bind_volume(tenant, pod, zone=random.choice("ac"))
+                    bind_volume(tenant, pod, zone=random.choice("ac"), is_ephemeral=gib == 70)
                 elif variant == "denied":
                     tenant.warn(pod, "FailedResourceClaimCreation", _DENIAL.format(name))
 

@@ -64,7 +64,8 @@ class PodReader:
         view = read_view(api, pod, snapshot)
         obstacles = explain_missing_devices(api, pod, claims, snapshot)
         obstacles = obstacles or explain_limits(api, pod, claims, reports=reports, snapshot=snapshot, view=view)
-        return evaluate_pending(pod, claims, snapshot, view).behind(obstacles).plus(explain_leaving(pod, snapshot, view))
+        fit = evaluate_pending(pod, claims, snapshot, view, snapshot.ties_of(pod, claims))
+        return fit.behind(obstacles).plus(explain_leaving(pod, snapshot, view))
 
     def explain_logs(self, pod: Document) -> list[Reason]:
         """Returns the causes in the logs of the pod's containers, and in the Events about their GPU memory."""

@@ -1,7 +1,9 @@
 """The cluster as the scheduler sees it: nodes with their devices, allocated claims and pods. Pure."""
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 
 from vgpu_kube import fields
 from vgpu_kube.budgets import owning_pod
@@ -64,6 +66,19 @@ class Node:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Ties:
+    """What a snapshot has of a pending pod and its workload.
+
+    `node` has the pod or one of its claims already: the snapshot is newer than they are. `siblings` are the scheduled pods of
+    its workload, and `predecessors` are those that it replaces in a rolling update.
+    """
+
+    node: str | None = None
+    siblings: frozenset[str] = frozenset()
+    predecessors: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, kw_only=True)
 class Snapshot:
     """The state of the cluster. `hidden` has the resources that the user cannot list. A `converts_` field is None if unknown.
 
@@ -84,6 +99,32 @@ class Snapshot:
     def advertises(self, resource: str) -> bool:
         """Returns whether a device plugin has healthy devices of this resource on some node."""
         return any(node.allocatable.get(resource) for node in self.nodes)
+
+    def ties_of(self, pod: Document, claims: Sequence[Document]) -> Ties:
+        waiting = (full_name(claim) for claim in claims if not fields.allocation(claim))
+        nodes = (self._node_of_pod.get(full_name(pod)), *map(self._node_of_claim.get, waiting))
+        replicas, revision = self._replicas.get((pod["metadata"].get("namespace", ""), owner_of(pod)), {}), _revision_of(pod)
+        return Ties(
+            node=next(filter(None, nodes), None),
+            siblings=frozenset(replicas),
+            predecessors=frozenset(name for name, old in replicas.items() if old.revision != revision and precedes(old, pod)),
+        )
+
+    @cached_property
+    def _node_of_pod(self) -> Mapping[str, str]:
+        return {pod.name: node.name for node in self.nodes for pod in node.pods}
+
+    @cached_property
+    def _node_of_claim(self) -> Mapping[str, str]:
+        return {holding.claim: node.name for node in self.nodes for holding in node.holdings}
+
+    @cached_property
+    def _replicas(self) -> Mapping[tuple[str, str], Mapping[str, Pod]]:
+        """The scheduled pods by their namespace and owner, and then by name."""
+        replicas: defaultdict[tuple[str, str], dict[str, Pod]] = defaultdict(dict)
+        for pod in (pod for node in self.nodes for pod in node.pods if pod.owner):
+            replicas[pod.name.partition("/")[0], pod.owner][pod.name] = pod
+        return replicas
 
 
 def read_nodes(
@@ -152,28 +193,40 @@ def holders_of(claim: Document) -> frozenset[str]:
 
 
 def read_pod(document: Document) -> Pod:
-    metadata, spec = document["metadata"], document["spec"]
-    labels = metadata.get("labels") or {}
-    revision = labels.get("pod-template-hash") or labels.get("controller-revision-hash", "")
-    owner = owner_of(document)
-    kind = surging_kind(owner)
+    metadata, spec, owner = document["metadata"], document["spec"], owner_of(document)
     return Pod(
         name=full_name(document),
         requests=reserved_requests(document) if spec.get("nodeName") else pod_requests(document),
         priority=spec.get("priority") or 0,
         created=metadata.get("creationTimestamp") or "",
         is_terminating="deletionTimestamp" in metadata,
-        workload=f"{kind} {metadata['namespace']}/{owner.partition('/')[2]}" if kind else "",
-        revision=revision,
+        workload=_name_workload(document, owner),
+        revision=_revision_of(document),
         anti_affinity=required_terms(spec, "podAntiAffinity"),
         has_extended_claim=bool(fields.extended_claim_status(document)),
         owner=owner,
     )
 
 
-def precedes(old: Pod, new: Pod) -> bool:
-    """Returns whether `new` replaces `old` in a rolling update."""
-    return bool(new.workload) and old.workload == new.workload and old.revision != new.revision and old.created <= new.created
+def workload_of(pod: Document) -> str:
+    """Returns the pod's Deployment or DaemonSet, such as "Deployment team/web", or else ""."""
+    return _name_workload(pod, owner_of(pod))
+
+
+def precedes(old: Pod, new: Document) -> bool:
+    """Returns whether the pod `new` replaces `old` in a rolling update."""
+    is_updated = bool(old.workload) and old.workload == workload_of(new) and old.revision != _revision_of(new)
+    return is_updated and old.created <= (new["metadata"].get("creationTimestamp") or "")
+
+
+def _name_workload(pod: Document, owner: str) -> str:
+    kind = surging_kind(owner)
+    return f"{kind} {pod['metadata']['namespace']}/{owner.partition('/')[2]}" if kind else ""
+
+
+def _revision_of(pod: Document) -> str:
+    labels = fields.labels(pod)
+    return labels.get("pod-template-hash") or labels.get("controller-revision-hash", "")
 
 
 def required_terms(spec: Document, affinity: str) -> Sequence[Document]:

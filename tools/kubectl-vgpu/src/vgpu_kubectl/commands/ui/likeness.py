@@ -1,104 +1,141 @@
-"""Lets pods that are alike share one evaluation during a refresh, because thousands may wait and each visits every node. Pure.
+"""Lets pods share one evaluation during a refresh, because thousands may wait and each visits every node. Pure.
 
-Pods are alike if their documents are equal, apart from the fields that this module removes. So a field that it does not know
-costs another evaluation, and never gives a pod the cause of another.
+An evaluation gets a pod and its claims as documents that record what is read. Its answer holds for each pod that has the same
+values in those fields. So no list of the relevant fields exists, and a new rule cannot give a pod the cause of another.
+
+Only the random identifiers count as equal: the pod's UID, and the names of the claims that were generated for it.
 """
 
-import json
 import re
-from collections.abc import Callable, Collection, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
+from typing import Any
 
 from vgpu_kube import fields
 from vgpu_kube.budgets import owning_pod
-from vgpu_kube.documents import Document, MutableDocument
+from vgpu_kube.documents import Document
 
-_IDENTITY = ("name", "generateName", "uid", "resourceVersion", "generation", "creationTimestamp", "managedFields")
-# Source: kubernetes.io/docs/reference/labels-annotations-taints
-_INDEXES = ("batch.kubernetes.io/job-completion-index", "apps.kubernetes.io/pod-index", "statefulset.kubernetes.io/pod-name")
-_PROGRAM = ("image", "command", "args", "env", "envFrom")
-_NUMBER = re.compile(r"\d+")
 _WORD = re.compile(r"[a-z0-9](?:[a-z0-9.-]*[a-z0-9])?")
+
+type _Shape = tuple[bool, tuple[tuple[str, _Shape], ...]]
+"""`_Reads` as a value."""
 
 
 class SharedAnswers[Answer]:
-    """The answers of one refresh. One that names its pod, or a claim or an owner of it, is for that pod alone."""
+    """The answers of one refresh, from at most `limit` evaluations. One that names its pod or its claim is for that pod alone."""
 
-    def __init__(self) -> None:
-        self.evaluations = 0
-        self._by_key: dict[str, tuple[Answer, set[str]]] = {}
+    def __init__(self, *, limit: int) -> None:
+        self._evaluations_left = limit
+        self._answers: defaultdict[_Shape, dict[Hashable, tuple[Answer, set[str]]]] = defaultdict(dict)
 
-    def find(self, key: object, names: Collection[str], evaluate: Callable[[], Answer], *, limit: int) -> Answer | None:
-        """Returns the answer, or None if that would exceed `limit` evaluations. `names` are those that the key omits."""
-        text = json.dumps(key, sort_keys=True)
-        if (shared := self._by_key.get(text)) and shared[1].isdisjoint(names):
-            return shared[0]
-        if self.evaluations >= limit:
+    def find(
+        self,
+        pod: Document,
+        claims: Sequence[Document],
+        evaluate: Callable[[Document, Sequence[Document]], Answer],
+        *,
+        given: Hashable = None,
+    ) -> Answer | None:
+        """Returns the answer, or None if the limit is reached. `given` is all else that `evaluate` knows about this pod."""
+        subject, names = {"pod": pod, "claims": list(claims)}, names_of(pod, claims)
+        values = _Values(pod["metadata"].get("uid"), _generated_names(claims))
+        for shape, answers in self._answers.items():
+            if (shared := answers.get((given, values.of(subject, shape)))) and shared[1].isdisjoint(names):
+                return shared[0]
+        if not self._evaluations_left:
             return None
-        self.evaluations += 1
-        answer = evaluate()
-        words = set(_WORD.findall(repr(answer)))
-        if words.isdisjoint(names):
-            self._by_key[text] = answer, words
+        self._evaluations_left -= 1
+        recorded = _Recorded(subject, reads := _Reads())
+        answer = evaluate(recorded["pod"], recorded["claims"])
+        if (words := set(_WORD.findall(repr(answer)))).isdisjoint(names):
+            shape = reads.shape()
+            self._answers[shape][given, values.of(subject, shape)] = answer, words
         return answer
 
 
-def as_replica(pod: Document, claims: Sequence[Document]) -> tuple[MutableDocument, set[str]]:
-    """Returns the pod and its claims without what tells replicas apart, and the names that it has removed."""
-    metadata, status = pod["metadata"], fields.status(pod)
-    generated = {claim["metadata"]["name"] for claim in claims if _is_fresh(claim)}
-    replica = {
-        "metadata": {
-            **_without(metadata, _IDENTITY),
-            **{kind: _without(metadata.get(kind) or {}, _INDEXES) for kind in ("labels", "annotations")},
-        },
-        "spec": _spec_of_replica(pod["spec"]),
-        "status": {
-            **status,
-            "conditions": list(map(_condition_of_replica, status.get("conditions") or ())),
-            "resourceClaimStatuses": {entry: name in generated or name for entry, name in fields.claim_names(pod).items()},
-        },
-        "claims": [
-            {**claim, "metadata": _without(claim["metadata"], (*_IDENTITY, "ownerReferences"))} if _is_fresh(claim) else claim
-            for claim in claims
-        ],
-    }
-    return replica, {metadata["name"], *generated}
-
-
-def without_workload(replica: Document) -> MutableDocument:
-    """Removes the labels and the owners' identity from a result of `as_replica`."""
-    owners = [_without(owner, _IDENTITY) for owner in replica["metadata"].get("ownerReferences") or ()]
-    return {**replica, "metadata": {**replica["metadata"], "labels": {}, "ownerReferences": owners}}
+def names_of(pod: Document, claims: Sequence[Document]) -> set[str]:
+    """Returns the names of the pod and of its generated claims."""
+    return {pod["metadata"]["name"], *_generated_names(claims)}
 
 
 def without_names(text: str, names: Collection[str]) -> str:
     return _WORD.sub(lambda word: "" if word[0] in names else word[0], text)
 
 
-def _spec_of_replica(spec: Document) -> MutableDocument:
-    """Also removes the projected volumes, because that of the service account's token has a random name."""
-    projected = {volume["name"] for volume in spec.get("volumes") or () if "projected" in volume}
-
-    def others(entries: Sequence[Document] | None) -> list[Document]:
-        return [entry for entry in entries or () if entry["name"] not in projected]
-
-    containers = {
-        kind: [{**_without(entry, _PROGRAM), "volumeMounts": others(entry.get("volumeMounts"))} for entry in spec.get(kind) or ()]
-        for kind in ("containers", "initContainers")
-    }
-    return {**_without(spec, ("hostname",)), **containers, "volumes": others(spec.get("volumes"))}
+def _generated_names(claims: Sequence[Document]) -> list[str]:
+    """Returns the names of the claims that were generated for a pod, and have no allocation yet."""
+    named = (claim for claim in claims if "name" in fields.mapping(claim, "metadata"))
+    return [claim["metadata"]["name"] for claim in named if owning_pod(claim) and not claim.get("status")]
 
 
-def _condition_of_replica(condition: Document) -> MutableDocument:
-    """Removes the times, and the scheduler's counts of nodes, which change between its attempts."""
-    kept = _without(condition, ("lastProbeTime", "lastTransitionTime"))
-    return {**kept, "message": _NUMBER.sub("", condition.get("message") or "")}
+class _Reads:
+    """What was read of an object: these fields, and all its keys if it `is_listed`. The entries of a list share one."""
+
+    def __init__(self) -> None:
+        self.is_listed = False
+        self.fields: defaultdict[str, _Reads] = defaultdict(_Reads)
+
+    def shape(self) -> _Shape:
+        return self.is_listed, tuple((name, self.fields[name].shape()) for name in sorted(self.fields))
 
 
-def _is_fresh(claim: Document) -> bool:
-    """Returns whether the claim was generated for a pod, and has no allocation yet."""
-    return "name" in fields.mapping(claim, "metadata") and owning_pod(claim) is not None and not claim.get("status")
+class _Values:
+    """Reduces the documents of one pod to the values that an evaluation has read."""
+
+    def __init__(self, uid: str | None, generated_names: Sequence[str]) -> None:
+        self._uid = uid
+        self._aliases = {name: ("generated", position) for position, name in enumerate(generated_names)}
+
+    def of(self, value: Any, shape: _Shape, field: str = "") -> Hashable:
+        if isinstance(value, str):
+            return ("uid",) if field == "uid" and value == self._uid else self._aliases.get(value, value)
+        if isinstance(value, dict):
+            is_listed, read = shape
+            found = [self.of(value[name], below, name) if name in value else ... for name, below in read]
+            return dict, tuple(value) if is_listed else bool(value), *found
+        if isinstance(value, list):
+            return list, *[self.of(entry, shape) for entry in value]
+        return (value,)
 
 
-def _without(document: Document, names: Collection[str]) -> MutableDocument:
-    return {name: value for name, value in document.items() if name not in names}
+class _Recorded(dict[str, Any]):
+    """A JSON object that records what is read."""
+
+    # Those of dict would bypass the methods below.
+    get: Any = Mapping.get
+    keys: Any = Mapping.keys
+    items: Any = Mapping.items
+    values: Any = Mapping.values
+    __contains__: Any = Mapping.__contains__
+    __eq__: Any = Mapping.__eq__
+
+    def __init__(self, document: Document, reads: _Reads) -> None:
+        super().__init__(document)
+        self._document, self._reads = document, reads
+
+    def __getitem__(self, name: str) -> Any:
+        below = self._reads.fields[name]  # also if it is absent
+        return _record(self._document[name], below)
+
+    def __iter__(self) -> Iterator[str]:
+        self._reads.is_listed = True
+        return iter(self._document)
+
+    def __len__(self) -> int:
+        self._reads.is_listed = True
+        return len(self._document)
+
+    def __bool__(self) -> bool:
+        return bool(self._document)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    def __repr__(self) -> str:
+        return repr({**self})
+
+
+def _record(value: Any, reads: _Reads) -> Any:
+    if isinstance(value, dict):
+        return _Recorded(value, reads)
+    return [_record(entry, reads) for entry in value] if isinstance(value, list) else value

@@ -12,12 +12,9 @@ from datetime import datetime, timedelta
 from functools import cache, cached_property, partial
 
 from vgpu_kube import fields
-from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL, is_allocated, owning_pod
-from vgpu_kube.documents import Document, MutableDocument
-from vgpu_kube.pods import short_form
-from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
+from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL, owning_pod
+from vgpu_kube.documents import Document
 from vgpu_kube.scheduling import holds
-from vgpu_kube.scheduling.nodes import selects_labels
 from vgpu_kubectl.advice.budgets import charged_claims, parse_budgets
 from vgpu_kubectl.advice.changes import Controller
 from vgpu_kubectl.advice.controllers import find_controllers
@@ -32,10 +29,9 @@ from vgpu_kubectl.explain.unscheduled.obstacles import explain_limits, explain_m
 from vgpu_kubectl.explain.unscheduled.pending import Fit, evaluate_pending
 from vgpu_kubectl.explain.unscheduled.tenant.limits import denying_quota, is_budget_denial, quota_that_cannot_count
 from vgpu_kubectl.explain.unscheduled.tenant.view import NamespaceView
-from vgpu_kubectl.explain.unscheduled.unknowns import unchecked_in_spec
 from vgpu_kubectl.markup import markup
-from vgpu_kubectl.model.events import Reported, scheduling_message
-from vgpu_kubectl.model.snapshot import full_name, read_pod
+from vgpu_kubectl.model.events import Reported
+from vgpu_kubectl.model.snapshot import read_pod, workload_of
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
 
@@ -44,7 +40,6 @@ _MAX_EVALUATIONS = 100
 _MAX_NODE_VISITS = 5000
 _MAX_NODES = 5  # whose driver it checks; each costs a watch of its driver pods and one of its ResourceSlices
 _NORMAL_START = timedelta(minutes=1)  # a younger pod without errors is not worth those watches
-_CONVERTIBLE = short_form.NAMES.all | LEGACY_RESOURCES  # whether they are converted depends on the namespace
 _DENIALS = (denying_quota, quota_that_cannot_count, is_budget_denial)
 _SHOW_CAPACITY = ("resourceslices", "nodes", "deviceclasses")
 _TOO_MANY = Reason(
@@ -66,9 +61,8 @@ class ListReader(PodReader):
         self._events = cache(self._read_events)
         self._view_of = cache(lambda namespace: replace(read_namespace(self.api, namespace), has_remedies=False))
         self._charged_in = cache(self._read_charged)
-        self._missing = likeness.SharedAnswers[list[Reason]]()
-        self._limits = likeness.SharedAnswers[list[Reason]]()
-        self._fits = likeness.SharedAnswers[Fit]()
+        self._missing = likeness.SharedAnswers[list[Reason]](limit=_MAX_EVALUATIONS)
+        self._limits = likeness.SharedAnswers[list[Reason]](limit=_MAX_EVALUATIONS)
         self._nodes: dict[str, NodeFaults] = {}
 
     def get(self, resource: str, namespace: str, name: str) -> Document:
@@ -117,26 +111,15 @@ class ListReader(PodReader):
         return self._nodes.get(node)
 
     def _find_obstacles(self, pod: Document, claims: Sequence[Document], reports: Sequence[Reported]) -> list[Reason]:
+        found = self._missing.find(pod, claims, partial(explain_missing_devices, self.api, snapshot=self.snapshot))
         denials = [report for report in reports if any(parse(report.message) for parse in _DENIALS)]
-        if not denials and _namespace(pod) not in self._budgeted:
-            return self._explain_missing(pod, claims)
-        key, names = self._likeness(pod, claims)
-        # A pod's own charge does not count against it. Without a denial, pending claims count only for a claim to be created.
-        is_charged = denials or not all(fields.claim_names(pod).values())
-        key["charged"] = is_charged and self._charged_in(_namespace(pod)).get(pod["metadata"].get("uid", ""))
-        key["denials"] = [likeness.without_names(str(report), names) for report in denials]
-        found = self._limits.find(
-            key,
-            names,
-            lambda: self._explain_missing(pod, claims) or self._explain_limits(pod, claims, reports),
-            limit=_MAX_EVALUATIONS,
-        )
-        return [_TOO_MANY] if found is None else found
-
-    def _explain_missing(self, pod: Document, claims: Sequence[Document]) -> list[Reason]:
-        key, names = self._likeness(pod, claims)
-        explain = partial(explain_missing_devices, self.api, pod, claims, self.snapshot)
-        found = self._missing.find(likeness.without_workload(key), names, explain, limit=_MAX_EVALUATIONS)
+        if found == [] and (denials or _namespace(pod) in self._budgeted):
+            # A pod's own charge does not count against it. Without a denial, pending claims count only for a claim to be created.
+            is_charged = denials or not all(fields.claim_names(pod).values())
+            charged = self._charged_in(_namespace(pod)).get(pod["metadata"].get("uid", ""), ()) if is_charged else ()
+            names = likeness.names_of(pod, claims)
+            given = *charged, *(likeness.without_names(str(denial), names) for denial in denials)
+            found = self._limits.find(pod, claims, partial(self._explain_limits, reports=denials), given=given)
         return [_TOO_MANY] if found is None else found
 
     def _explain_limits(self, pod: Document, claims: Sequence[Document], reports: Sequence[Reported]) -> list[Reason]:
@@ -146,33 +129,12 @@ class ListReader(PodReader):
         return [*(reason for reason in reasons if reason.cause in (Cause.BUDGET, Cause.OBSTACLE)), _REMEDY] if reasons else []
 
     def _evaluate_room(self, pod: Document, claims: Sequence[Document]) -> Fit:
-        snapshot, view = self.snapshot, self._find_view(pod)
-        if full_name(pod) in self._placed or any(
-            full_name(claim) in self._allocated for claim in claims if not is_allocated(claim)
-        ):
+        if (ties := self.snapshot.ties_of(pod, claims)).node:
             return Fit()
-        key, names = self._likeness(pod, claims)
-        if not (view or self._has_relations(pod)):
-            owner = read_pod(pod).owner.partition("/")[2]
-            key, names = likeness.without_workload(key), {*names, owner, (fields.controller(pod) or {}).get("name", "")}
-        limit = min(_MAX_EVALUATIONS, math.ceil(_MAX_NODE_VISITS / max(len(snapshot.nodes), 1)))
-        fit = self._fits.find(key, names, partial(evaluate_pending, pod, claims, snapshot, view), limit=limit)
-        return fit or Fit(reasons=[_TOO_MANY])
-
-    def _likeness(self, pod: Document, claims: Sequence[Document]) -> tuple[MutableDocument, set[str]]:
-        """Works like `as_replica`, and restores what the state of the cluster makes relevant."""
-        (key, names), facts = likeness.as_replica(pod, claims), read_pod(pod)
-        key["repelled"] = [selects_labels(selector, fields.labels(pod)) for selector in self._repelling]
-        if not self.snapshot.hidden.isdisjoint(_SHOW_CAPACITY):
-            key["rejection"] = scheduling_message(pod)
-        if len(self._revisions[facts.workload]) > 1 or not _CONVERTIBLE.isdisjoint(facts.requests):
-            key["created"] = facts.created  # It is compared with that of other revisions, or of the webhook.
-        return key, names
-
-    def _has_relations(self, pod: Document) -> bool:
-        """Returns whether the pod's labels or its workload can matter, as they do beside a scheduled replica."""
-        has_replica = fields.controller(pod) and (_namespace(pod), read_pod(pod).owner) in self._scheduled_owners
-        return bool(has_replica or pod["spec"].get("schedulingGates") or unchecked_in_spec(pod))
+        view = self._find_view(pod)
+        evaluate = partial(evaluate_pending, snapshot=self.snapshot, view=view, ties=ties)
+        given = ties, view and (_owner_of(pod) if view.controller else _namespace(pod))
+        return self._fits.find(pod, claims, evaluate, given=given) or Fit(reasons=[_TOO_MANY])
 
     def _find_view(self, pod: Document) -> NamespaceView | None:
         """Returns a view for causes only, or None if the user sees the free capacity, and so needs no inference."""
@@ -224,40 +186,18 @@ class ListReader(PodReader):
         return {budget.namespace for budget in parse_budgets(namespaces)}
 
     @cached_property
-    def _scheduled_owners(self) -> set[_Name]:
-        return {(pod.name.partition("/")[0], pod.owner) for node in self.snapshot.nodes for pod in node.pods}
-
-    @cached_property
-    def _placed(self) -> set[str]:
-        """The snapshot can be newer than a pod and its claims, so it may have them already."""
-        return {pod.name for node in self.snapshot.nodes for pod in node.pods}
-
-    @cached_property
-    def _allocated(self) -> set[str]:
-        return {holding.claim for node in self.snapshot.nodes for holding in node.holdings}
-
-    @cached_property
-    def _repelling(self) -> list[Document]:
-        """The distinct label selectors in the anti-affinity of scheduled pods."""
-        terms = (term for node in self.snapshot.nodes for pod in node.pods for term in pod.anti_affinity)
-        return list({repr(selector): selector for term in terms if (selector := term.get("labelSelector")) is not None}.values())
-
-    @cached_property
-    def _revisions(self) -> defaultdict[str, set[str]]:
-        """The revisions of each Deployment and DaemonSet. A user who does not see the nodes still sees the pods."""
-        pods = [*(pod for node in self.snapshot.nodes for pod in node.pods), *map(read_pod, self._pending)]
-        if not self.snapshot.hidden.isdisjoint(_SHOW_CAPACITY):
-            pods += (read_pod(pod) for namespace in set(map(_namespace, self._pending)) for pod in self.pods_in(namespace))
-        revisions: defaultdict[str, set[str]] = defaultdict(set)
-        for pod in pods:
-            if pod.workload:
-                revisions[pod.workload].add(pod.revision)
-        return revisions
+    def _fits(self) -> likeness.SharedAnswers[Fit]:
+        return likeness.SharedAnswers(limit=min(_MAX_EVALUATIONS, math.ceil(_MAX_NODE_VISITS / max(len(self.snapshot.nodes), 1))))
 
     @cached_property
     def _controllers(self) -> dict[_Name, Controller | None]:
         """The controllers of the pending pods whose workload has several revisions. Only a rollout's cause depends on one."""
-        updated = {_owner_of(pod): pod for pod in self._pending if len(self._revisions[read_pod(pod).workload]) > 1}
+        neighbors = (pod for namespace in set(map(_namespace, self._pending)) for pod in self.pods_in(namespace))
+        revisions: defaultdict[str, set[str]] = defaultdict(set)
+        for facts in map(read_pod, (*self._pending, *neighbors)):
+            if facts.workload:
+                revisions[facts.workload].add(facts.revision)
+        updated = {_owner_of(pod): pod for pod in self._pending if len(revisions[workload_of(pod)]) > 1}
         return dict(zip(updated, find_controllers(self.api, list(updated.values())), strict=True))
 
 

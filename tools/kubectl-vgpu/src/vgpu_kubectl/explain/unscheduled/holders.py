@@ -14,7 +14,7 @@ from vgpu_kubectl.explain.unscheduled.preemption import NEEDS_COMPONENT
 from vgpu_kubectl.explain.unscheduled.tenant.rollouts import explain_rollout
 from vgpu_kubectl.explain.unscheduled.tenant.view import NamespaceView
 from vgpu_kubectl.model.messages.explanation import Explanation, It, Part
-from vgpu_kubectl.model.snapshot import Node, Pod, precedes, shown_place
+from vgpu_kubectl.model.snapshot import Node, Pod, shown_place
 from vgpu_kubectl.output.lists import listed
 
 _MAX_NODES = 20  # Only this many of the nodes on which deleting pods helps are compared.
@@ -36,11 +36,10 @@ def plan_removal(placement: Placement, view: NamespaceView | None) -> RemovalAdv
     It prefers terminating pods, then the pod's predecessors, then the least important pods. It never names one of the pod's
     fellow replicas, whose successor would wait instead.
     """
-    pod = placement.pod
-    if removal := _fewest(placement, lambda node: [_singletons(holder for holder in node.pods if holder.is_terminating)]):
+    if removal := _fewest_among(placement, lambda holder: holder.is_terminating):
         cause: Part = It(f"waits for terminating pods to release their GPUs: {listed(sorted(removal[1]))}")
         return _advice(placement, *removal, Reason(Cause.HANDOVER, cause))
-    if removal := _fewest(placement, lambda node: [_singletons(holder for holder in node.pods if precedes(holder, pod))]):
+    if removal := _fewest_among(placement, lambda holder: holder.name in placement.ties.predecessors):
         is_enough, claims = placement.replaces_any_predecessor(), placement.claim_documents
         cause = explain_rollout(
             placement.document, list(removal[1]), view, lacks="room", is_one_pod_enough=is_enough, claims=claims
@@ -49,7 +48,8 @@ def plan_removal(placement: Placement, view: NamespaceView | None) -> RemovalAdv
     removal = _least_important(placement)
     if removal is None:
         return None
-    return _advice(placement, *removal, Reason(Cause.HOLDERS, _explain_importance(pod, *removal), _explain_return(*removal)))
+    importance = _explain_importance(placement.priority, *removal)
+    return _advice(placement, *removal, Reason(Cause.HOLDERS, importance, _explain_return(*removal)))
 
 
 def explain_priority(placement: Placement, pod: Document) -> Iterator[Reason]:
@@ -57,7 +57,7 @@ def explain_priority(placement: Placement, pod: Document) -> Iterator[Reason]:
     if pod["spec"].get("preemptionPolicy") == "Never":
         return
     for node in placement.eligible:
-        lower = {holder.name for holder in node.pods if holder.priority < placement.pod.priority}
+        lower = {holder.name for holder in node.pods if holder.priority < placement.priority}
         if lower and not all(map(lower.isdisjoint, chain(*placement.holders_by_device(node)))):
             yield Reason(Cause.PRIORITY, NEEDS_COMPONENT)
             return
@@ -80,8 +80,7 @@ def _least_important(placement: Placement) -> tuple[Node, Names] | None:
     """Selects pods as preemption does: it minimizes their highest priority, and then their number."""
     holders = cache(lambda node: gpu_holders(placement, node))
     priorities = {holder.name: holder.priority for node in placement.eligible for holder in node.pods if holder.priority}
-    siblings = {holder.name for node in placement.eligible for holder in node.pods if _is_sibling(holder, placement.pod)}
-    levels = sorted({0, *priorities.values()})
+    siblings, levels = placement.ties.siblings, sorted({0, *priorities.values()})
 
     @cache
     def up_to(level: int) -> tuple[Node, Names] | None:
@@ -91,10 +90,6 @@ def _least_important(placement: Placement) -> tuple[Node, Names] | None:
         return _fewest(placement, lambda node: [list(filter(is_candidate, group)) for group in holders(node)])
 
     return up_to(levels[bisect_left(levels[:-1], True, key=lambda level: up_to(level) is not None)])
-
-
-def _is_sibling(holder: Pod, pod: Pod) -> bool:
-    return bool(pod.owner) and (holder.name.partition("/")[0], holder.owner) == (pod.name.partition("/")[0], pod.owner)
 
 
 def _explain_return(node: Node, gone: Names) -> Part:
@@ -113,13 +108,17 @@ def _count_returning(node: Node, gone: Names) -> int:
     return sum(holder.name in gone and bool(holder.owner) for holder in node.pods)
 
 
-def _explain_importance(pod: Pod, node: Node, gone: Names) -> str:
+def _explain_importance(priority: int, node: Node, gone: Names) -> str:
     higher = sorted(
-        f"{holder.name} ({holder.priority})" for holder in node.pods if holder.name in gone and holder.priority > pod.priority
+        f"{holder.name} ({holder.priority})" for holder in node.pods if holder.name in gone and holder.priority > priority
     )
     if not higher:
         return ""
-    return f"that includes more important pods than this one, whose priority is {pod.priority}: {listed(higher)}"
+    return f"that includes more important pods than this one, whose priority is {priority}: {listed(higher)}"
+
+
+def _fewest_among(placement: Placement, is_candidate: Callable[[Pod], bool]) -> tuple[Node, Names] | None:
+    return _fewest(placement, lambda node: [_singletons(filter(is_candidate, node.pods))])
 
 
 def _fewest(placement: Placement, candidates: Callable[[Node], list[list[Names]]]) -> tuple[Node, Names] | None:

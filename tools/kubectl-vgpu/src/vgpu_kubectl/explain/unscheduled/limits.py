@@ -72,7 +72,9 @@ def explain_rejected_claims(
     wanted = quotas.claim_usage([claim for claim in claims if not _exists(claim)])
     reasons = explain_quota(api, quota, pod, claims, view, wanted=wanted, denial=denial)
     # Only the creation of a claim has a long backoff. The scheduler retries an allocation within seconds.
-    return reasons if all(claim_names(pod).values()) else [*reasons, Reason(Cause.OBSTACLE_REMEDY, remedies.retry("Pod", pod))]
+    if view.has_remedies and not all(claim_names(pod).values()):
+        return [*reasons, Reason(Cause.OBSTACLE_REMEDY, remedies.retry("Pod", pod))]
+    return reasons
 
 
 def explain_quota(  # noqa: PLR0913 - a pod and its claims count against different keys

@@ -33,7 +33,7 @@ from vgpu_kubectl.markup import Link, markup
 from vgpu_kubectl.model.events import NO_ROOM, scheduling_condition, scheduling_message
 from vgpu_kubectl.model.messages.explanation import Explanation, It, Part
 from vgpu_kubectl.model.messages.foreign import parse_message
-from vgpu_kubectl.model.snapshot import Node, Snapshot, full_name
+from vgpu_kubectl.model.snapshot import Node, Snapshot, Ties
 from vgpu_kubectl.model.usability import is_generated, name_claim
 from vgpu_kubectl.output.lists import listed, listed_by_cause
 
@@ -59,16 +59,18 @@ class Fit:
         return replace(self.plus(obstacles), fits_without=()) if obstacles else self
 
 
-def evaluate_pending(pod: Document, claims: Sequence[Document], snapshot: Snapshot, view: NamespaceView | None) -> Fit:
+def evaluate_pending(
+    pod: Document, claims: Sequence[Document], snapshot: Snapshot, view: NamespaceView | None, ties: Ties
+) -> Fit:
     """Predicts whether the pod fits on a node, and explains why not.
 
     `claims` are the pod's existing claims, and the specs of templates whose claims do not exist yet. With a `view`, remedies
     include their commands.
     """
-    if node := placed_meanwhile(pod, claims, snapshot):
-        return Fit(reasons=[Reason(Cause.PLACED, f"the scheduler has just found room on {node}")], fits=True)
+    if ties.node:  # The pod would seem to compete with itself.
+        return Fit(reasons=[Reason(Cause.PLACED, f"the scheduler has just found room on {ties.node}")], fits=True)
     claims = [claim if fields.mapping(claim, "metadata").get("name") else _as_admitted(claim, snapshot) for claim in claims]
-    placement = Placement(pod, claims, snapshot)
+    placement = Placement(pod, claims, snapshot, ties)
     live = {
         claim["metadata"].get("name")
         for claim in claims
@@ -94,18 +96,6 @@ def explain_retry(pod: Document, fit: Fit) -> list[Reason]:
     fact = It("fits now, although the scheduler found no room at its last attempt")
     retry = "the scheduler usually retries within 30 s, and at the latest after six minutes"
     return [Reason(Cause.RETRY, fact, retry, "a recreated pod is scheduled at once")]
-
-
-def placed_meanwhile(pod: Document, claims: Sequence[Document], snapshot: Snapshot) -> str | None:
-    """Returns the node on which the snapshot already has the pod or one of its claims, if any.
-
-    The snapshot is newer than the pod and its claims, so the pod could otherwise seem to compete with itself.
-    """
-    name, waiting = full_name(pod), {full_name(claim) for claim in claims if not fields.allocation(claim)}
-    for node in snapshot.nodes:
-        if any(scheduled.name == name for scheduled in node.pods) or any(holding.claim in waiting for holding in node.holdings):
-            return node.name
-    return None
 
 
 def _as_admitted(template: Document, snapshot: Snapshot) -> Document:
@@ -162,8 +152,7 @@ def _explain_starting(placement: Placement, pod: Document) -> Iterator[Part]:
 
 def _explain_leak(placement: Placement, pod: Document, claims: Sequence[Document]) -> Explanation | None:
     """Explains why the scheduler of 1.36.2 can reject a pod that fits: it overlooks a GPU that it has already tried."""
-    rejection = scheduling_message(pod)
-    if not placement.snapshot.leaks_counters or (rejection and NO_ROOM not in rejection):
+    if not placement.snapshot.leaks_counters or ((rejection := scheduling_message(pod)) and NO_ROOM not in rejection):
         return None
     if not any(device.counters for node in placement.eligible for device in node.devices):
         return None

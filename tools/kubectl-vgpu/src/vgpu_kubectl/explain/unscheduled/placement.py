@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from decimal import Decimal
+from functools import cached_property
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
@@ -15,12 +16,13 @@ from vgpu_kube.scheduling.capacity import ZERO
 from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import obstacle, selects_node
+from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kube.scheduling.volumes import is_accessible
 from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.model.requests import extended_claim, parse_claim
 from vgpu_kubectl.model.sizes import Size
-from vgpu_kubectl.model.snapshot import Node, Snapshot, holders_of, precedes, read_pod
+from vgpu_kubectl.model.snapshot import Node, Snapshot, Ties, holders_of
 from vgpu_state import driver
 
 Names = frozenset[str]
@@ -40,14 +42,16 @@ class Placement:
     excluded: dict[Node, str]
     eligible: list[Node]
 
-    def __init__(self, pod: Document, claims: Sequence[Document], snapshot: Snapshot) -> None:
-        self.document, self.pod, self.snapshot = pod, read_pod(pod), snapshot
+    def __init__(self, pod: Document, claims: Sequence[Document], snapshot: Snapshot, ties: Ties | None = None) -> None:
+        self.document, self.snapshot, self._ties = pod, snapshot, ties
+        self.priority: int = pod["spec"].get("priority") or 0
+        self._amounts = pod_requests(pod)
         classes = snapshot.classes
         named = zip(claims, _short_form_owners(pod, claims), strict=True)
         self.claims = [
             _with_container(owner, parse_claim(claim, classes)) for claim, owner in named if not fields.allocation(claim)
         ]
-        self.resources = {name: int(count) for name, count in self.pod.requests.items() if "/" in name}
+        self.resources = {name: int(count) for name, count in self._amounts.items() if "/" in name}
         self.extended = {name: extended_claim(name, n, classes) for name, n in self.resources.items() if name in classes.extended}
         self.requests = [
             alternative for claim in (*self.claims, *self.extended.values()) for request in claim for alternative in request
@@ -71,6 +75,10 @@ class Placement:
         self.excluded = {node: reason for node, reason in reasons.items() if reason}
         self.eligible = [node for node in self.nodes if node not in self.excluded]
 
+    @cached_property
+    def ties(self) -> Ties:
+        return self._ties or self.snapshot.ties_of(self.document, self.claim_documents)
+
     def matches(self) -> Iterator[tuple[Node, Request, PoolDevice]]:
         """Yields each device that a request selects on an eligible node, whether or not it is free."""
         for node in self.eligible:
@@ -82,7 +90,7 @@ class Placement:
 
     def replaces_any_predecessor(self) -> bool:
         """Returns whether the pod fits in the place of each of its predecessors. A Deployment chooses the one to stop."""
-        old = ((node, pod.name) for node in self.snapshot.nodes for pod in node.pods if precedes(pod, self.pod))
+        old = ((node, pod.name) for node in self.snapshot.nodes for pod in node.pods if pod.name in self.ties.predecessors)
         return all(node not in self.excluded and self.fits(node, frozenset((name,))) for node, name in old)
 
     def has_gpus(self, node: Node) -> bool:
@@ -130,7 +138,7 @@ class Placement:
     def _find_lacking(self, node: Node, gone: Names) -> list[str]:
         return [
             name
-            for name, amount in self.pod.requests.items()
+            for name, amount in self._amounts.items()
             if (node.allocatable.get(name) or name not in self.extended)
             and (name in node.allocatable or name not in ("cpu", "memory", "ephemeral-storage", "pods"))
             and amount > free_amount(node, name, gone)

@@ -24,7 +24,7 @@ from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_quantity, quantity
 from vgpu_kubectl.model.messages.explanation import Explanation
 from vgpu_kubectl.model.objects.workloads import SURGING_FIELDS, owner_of, surging_kind
-from vgpu_kubectl.model.snapshot import full_name, read_pod
+from vgpu_kubectl.model.snapshot import full_name, workload_of
 from vgpu_kubectl.output.lists import listed
 
 _OTHERWISE = "make room, or undo the update"
@@ -45,7 +45,7 @@ def explain_rollout(  # noqa: PLR0913
 
     `old` are the predecessors without which the pod would start. `lacks` is a noun, such as "room". `claims` are the pod's.
     """
-    workload = read_pod(pod).workload
+    workload = workload_of(pod)
     stall = f"the rolling update of {workload} has no {lacks} for the new pod beside its predecessor {listed(sorted(old))}"
     if view is None or not view.has_remedies:
         return Explanation(stall, markup("`kubectl vgpu why` checks whether another strategy completes it"))

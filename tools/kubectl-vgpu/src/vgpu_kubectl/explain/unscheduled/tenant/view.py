@@ -20,7 +20,7 @@ from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.messages.explanation import Explanation
 from vgpu_kubectl.model.requests import parse_requests
 from vgpu_kubectl.model.sizes import ZERO, Size
-from vgpu_kubectl.model.snapshot import Snapshot, precedes, read_pod
+from vgpu_kubectl.model.snapshot import Snapshot, precedes, read_pod, workload_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,11 +71,10 @@ class NamespaceView:
 
     def predecessors(self, pod: Document) -> list[Document]:
         """Returns the pods of earlier revisions of the pod's workload."""
-        new = read_pod(pod)
         return [
             neighbor
-            for neighbor in (self.pods() if new.workload else ())
-            if not fields.has_terminated(neighbor) and precedes(read_pod(neighbor), new)
+            for neighbor in (self.pods() if workload_of(pod) else ())
+            if not fields.has_terminated(neighbor) and precedes(read_pod(neighbor), pod)
         ]
 
     def claims_of(self, pod: Document) -> list[Document]:
