@@ -9,8 +9,11 @@ import pytest
 from rich.console import Console
 
 import vgpu_kubectl
+from vgpu_kube.requests.selectors import explain_selector
 from vgpu_kubectl.extensions.choice import format_flags, format_with_details
-from vgpu_kubectl.markup import Code, Command, Link, join, markup
+from vgpu_kubectl.installation.taints import advice_for
+from vgpu_kubectl.markup import Code, Command, Link, join, markup, pieces_of
+from vgpu_kubectl.model.messages.explanation import from_message
 from vgpu_kubectl.model.sizes import RequestedTotals
 from vgpu_kubectl.output import links
 from vgpu_kubectl.output.commands import add_flags, add_namespace, wrap
@@ -71,6 +74,22 @@ def test_event_is_quoted_without_the_users_flags(terminal, form) -> None:
     printed = terminal.type("why", "trainer", "--context=staging", "-n", "default", *form).stdout
 
     assert json.dumps(FOREIGN)[5:-1] in printed
+
+
+def test_shared_message_keeps_its_clauses_and_code_whatever_a_user_has_written() -> None:
+    selector = 'device.attributes["manager.nvidia.com"].productName == "a`; it b"'
+
+    (message,) = explain_selector(selector, {"productName": ["H100"]}, largest_bytes=0)
+
+    assert message == "its selector requires `productName` to be `a`; it b`; the GPUs have `H100`"
+    assert list(map(pieces_of, from_message(message).clauses)) == [
+        ("its selector requires ", Code("productName"), " to be ", Code("a`; it b")),
+        ("the GPUs have ", Code("H100")),
+    ]
+
+
+def test_page_in_a_shared_message_is_a_link() -> None:
+    assert pieces_of(advice_for("gpu-lost driver-missing"))[-1] == Link("docs/operate/gpu-health.md#upgrade-the-nvidia-driver")
 
 
 def test_each_literal_with_code_or_a_link_is_markup() -> None:

@@ -13,6 +13,7 @@ from functools import lru_cache
 from vgpu_state import driver
 from vgpu_state.errors import MalformedInput
 from vgpu_state.ids import shown
+from vgpu_state.objects.messages import Message
 
 USE_GPU = f"{driver.NAME}/use-gpu"
 
@@ -77,10 +78,11 @@ def read_selector(selector: str) -> GpuChoice | None:
 
 def explain_unmatched(text: str, models: Iterable[str]) -> str:
     """Returns the message for an annotation that selects no GPU. `models` are those of the GPUs with shares."""
-    uuids = " (`nvidia-smi -L` on a node prints their UUIDs)" if _UUID.search(text.lower()) else ""
-    return (
-        f"no GPU matches the pod's annotation {USE_GPU}: {shown(text)}; the GPUs with shares are "
-        f"{', '.join(sorted(set(models)))}{uuids}; change or remove the annotation in the manifest"
+    uuids = t" (`nvidia-smi -L` on a node prints their UUIDs)" if _UUID.search(text.lower()) else t""
+    return Message(
+        f"no GPU matches the pod's annotation {USE_GPU}: {shown(text)}",
+        t"the GPUs with shares are {', '.join(sorted(set(models)))}" + uuids,
+        "change or remove the annotation in the manifest",
     )
 
 

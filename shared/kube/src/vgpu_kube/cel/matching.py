@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, lru_cache
+from string.templatelib import Template
 from typing import TYPE_CHECKING, Any
 
 from vgpu_kube.cel import gpu_size
@@ -16,6 +17,7 @@ from vgpu_kube.cel.gpu_choice import GpuChoice, read_selector
 from vgpu_kube.cel.syntax import Expr, paths_read
 from vgpu_kube.quantity import parse_exactly
 from vgpu_state import driver
+from vgpu_state.objects.messages import Message
 from vgpu_state.units import MIB
 
 if TYPE_CHECKING:
@@ -213,14 +215,14 @@ def _compile(selector: str) -> Program | Unknown:
     try:
         from vgpu_kube.cel.library import Program
     except ImportError:
-        return Unknown(f"the CEL library is not installed; {_advise_library()} (see docs/use/why.md#selectors)")
+        return Unknown(Message("the CEL library is not installed", _advise_library() + t" (see docs/use/why.md#selectors)"))
     try:
         program = Program(selector)
         nodes = list(program.tree.walk())
     except RuntimeError as error:
         summary = str(error).splitlines()[0]
         undeclared = _UNDECLARED.search(summary)
-        return Unknown(f"its use of `{undeclared[1]}` is not supported" if undeclared else f"CEL reports: {summary}")
+        return Unknown(Message(t"its use of `{undeclared[1]}` is not supported") if undeclared else f"CEL reports: {summary}")
     return _rule_out(nodes) or program
 
 
@@ -229,15 +231,15 @@ def _rule_out(nodes: Sequence[Expr]) -> Unknown | None:
     # Such a selector could take seconds, during which the webhook could serve no other request.
     loops = sum(node.form == "loop" for node in nodes)
     if loops > 1 or (loops and any(node.calls("matches", "split") for node in nodes)):
-        return Unknown("it has several loops, or a loop and `matches` or `split`")
+        return Unknown(Message(t"it has several loops, or a loop and `matches` or `split`"))
     # For Kubernetes, 1536Mi is an integer and 1.5Gi is not. Our quantities do not keep their spelling.
     spellings = (str(node.children[0].value) for node in nodes if node.calls("quantity"))
     if any(node.calls("asInteger", "isInteger") for node in nodes) and not all(map(_WHOLE_QUANTITY.fullmatch, spellings)):
-        return Unknown("`asInteger` and `isInteger` are supported only beside whole quantities, such as 8Gi")
+        return Unknown(Message(t"`asInteger` and `isInteger` are supported only beside whole quantities, such as 8Gi"))
     return None
 
 
-def _advise_library() -> str:
+def _advise_library() -> Template:
     if sys.version_info < _NO_WHEEL_SINCE:
-        return "run `python3 -m pip install cel-expr-python`"
-    return "install the plugin with pip on a Python before {}.{}".format(*_NO_WHEEL_SINCE)
+        return t"run `python3 -m pip install cel-expr-python`"
+    return t"install the plugin with pip on a Python before {_NO_WHEEL_SINCE[0]}.{_NO_WHEEL_SINCE[1]}"

@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 
 from vgpu_kube.documents import Document, JsonObject, MalformedDocument
+from vgpu_state.objects.messages import Message
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,7 +31,7 @@ Cause = OverBudget | LargerThanAnyGpu
 _CAUSES = {cause_type.__name__: cause_type for cause_type in (OverBudget, LargerThanAnyGpu)}
 
 
-class Denial(str):
+class Denial(Message):
     """A message that also has its `cause`."""
 
     __slots__ = ("cause",)

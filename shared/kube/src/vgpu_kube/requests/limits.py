@@ -11,9 +11,15 @@ from vgpu_kube.quantity import format_size
 from vgpu_kube.requests.asked import CAPACITIES, Kind, RequestedDevices
 from vgpu_kube.requests.denials import LargerThanAnyGpu, with_cause
 from vgpu_state import driver
+from vgpu_state.objects.messages import AddComponent, Message
 
 WHOLE_PERCENT = 100
-_NVIDIA_CLASSES = {"gpu.nvidia.com": "gpu-manager", "mig.nvidia.com": "mig-manager"}
+_REMEDIES = {
+    driver.HOTPLUG_CLASS: AddComponent("gpu-hotplug"),
+    driver.MEMORY_ONLY_CLASS: AddComponent("driver-memory-limits"),
+    "gpu.nvidia.com": AddComponent("nvidia-device-classes", "use gpu-manager, or "),
+    "mig.nvidia.com": AddComponent("nvidia-device-classes", "use mig-manager, or "),
+}
 _OF_MIG_PROFILE = "mig-manager-"  # components/extended-resource has dozens of such classes
 
 
@@ -35,41 +41,31 @@ def explain_too_large(asked: RequestedDevices, most: RequestCeiling) -> Iterator
     """Yields a message for each number that is too large for any GPU or node."""
     who = asked.who
     if asked.memory_bytes and not most.memory_bytes:
-        yield f"{who} specifies memory, but no GPU reports a memory size, as with unified memory ({most.place}); remove `memory`"
+        fact = f"{who} specifies memory, but no GPU reports a memory size, as with unified memory ({most.place})"
+        yield Message(fact, t"remove `memory`")
     elif (asked.memory_bytes or 0) > most.memory_bytes:
-        yield with_cause(
-            f"{who} needs {asked.shown_memory} of one GPU, but the largest has {format_size(most.memory_bytes)} "
-            f"({most.place}); request at most {format_size(most.memory_bytes)}",
-            LargerThanAnyGpu(),
-        )
+        largest = format_size(most.memory_bytes)
+        fact = f"{who} needs {asked.shown_memory} of one GPU, but the largest has {largest} ({most.place})"
+        yield with_cause(Message(fact, f"request at most {largest}"), LargerThanAnyGpu())
     yield from explain_cores(asked, most.cores_percent)
-    if asked.count > most.gpus_of_a_node and (asked.is_distinct or asked.kind is Kind.WHOLE):
-        fact = f"{who} needs {asked.count} GPUs on one node, but no node has more than {most.gpus_of_a_node}{most.scope}"
-        yield f"{fact}; request {'at most ' * (most.gpus_of_a_node > 1)}{most.gpus_of_a_node}" if most.gpus_of_a_node else fact
+    if asked.count > (count := most.gpus_of_a_node) and (asked.is_distinct or asked.kind is Kind.WHOLE):
+        fact = f"{who} needs {asked.count} GPUs on one node, but no node has more than {count}{most.scope}"
+        yield Message(fact, f"request {'at most ' * (count > 1)}{count}" if count else "")
 
 
 def explain_cores(asked: RequestedDevices, most_percent: int = WHOLE_PERCENT) -> Iterator[str]:
     """Yields a message if the request exceeds the compute of a GPU."""
     if (asked.cores_percent or 0) > most_percent:
-        yield with_cause(
-            f"{asked.who} needs {asked.cores_percent} cores; cores are a percentage of one GPU, "
-            f"and the maximum is {most_percent}",
-            LargerThanAnyGpu(),
-        )
+        rule = f"cores are a percentage of one GPU, and the maximum is {most_percent}"
+        yield with_cause(Message(f"{asked.who} needs {asked.cores_percent} cores", rule), LargerThanAnyGpu())
 
 
 def explain_class(asked: RequestedDevices, known: Collection[str]) -> Iterator[str]:
     """Yields a message if the cluster does not have the request's device class."""
     if asked.device_class not in known:
-        listed = sorted(name for name in known if not name.startswith(_OF_MIG_PROFILE))
-        others = f"; available classes: {', '.join(listed)}" if listed else ""
-        if asked.device_class == driver.HOTPLUG_CLASS:
-            others = "; add components/gpu-hotplug (Helm: components.gpu-hotplug=true)"
-        elif asked.device_class == driver.MEMORY_ONLY_CLASS:
-            others = "; add components/driver-memory-limits (Helm: components.driver-memory-limits=true)"
-        elif ours := _NVIDIA_CLASSES.get(asked.device_class):
-            others = f"; use {ours}, or add components/nvidia-device-classes (Helm: components.nvidia-device-classes=true)"
-        yield f"{asked.who} names the device class {asked.device_class}, which does not exist{others}"
+        listed = ", ".join(sorted(name for name in known if not name.startswith(_OF_MIG_PROFILE)))
+        advice = _REMEDIES.get(asked.device_class) or (listed and f"available classes: {listed}")
+        yield Message(f"{asked.who} names the device class {asked.device_class}, which does not exist", advice)
 
 
 def explain_capacities(asked: RequestedDevices) -> Iterator[str]:
@@ -77,6 +73,5 @@ def explain_capacities(asked: RequestedDevices) -> Iterator[str]:
     if asked.kind is not Kind.SHARE:
         return
     for name in asked.unknown:
-        meant = get_close_matches(name, CAPACITIES, n=1, cutoff=0.5)
-        hint = f"; did you mean `{meant[0]}`?" if meant else ""
-        yield f"{asked.who} specifies `{name}`, which a GPU does not have; it has `cores` and `memory`{hint}"
+        hints = (t"did you mean `{meant}`?" for meant in get_close_matches(name, CAPACITIES, n=1, cutoff=0.5))
+        yield Message(t"{asked.who} specifies `{name}`, which a GPU does not have", t"it has `cores` and `memory`", *hints)

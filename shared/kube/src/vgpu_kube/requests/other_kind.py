@@ -8,6 +8,7 @@ from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_kube.requests.hardware import DeviceModel, Node
 from vgpu_kube.requests.limits import WHOLE_PERCENT
 from vgpu_state import driver
+from vgpu_state.objects.messages import Message
 
 OTHER_KIND = {Kind.SHARE: Kind.WHOLE, Kind.WHOLE: Kind.SHARE}
 _WORDS = {
@@ -19,9 +20,9 @@ _WORDS = {
 def explain_other_kind(asked: RequestedDevices) -> str:
     """The message for a request for a share or a whole GPU that only GPUs of the other kind could serve."""
     wanted, published, remedy = _WORDS[asked.kind]
-    return (
-        f"{asked.who} needs {wanted}, but the GPUs that could serve it are published only as {published}; {remedy}, "
-        "or change deviceKind: docs/operate/node-pools.md"
+    return Message(
+        f"{asked.who} needs {wanted}, but the GPUs that could serve it are published only as {published}",
+        t"{remedy}, or change deviceKind: docs/operate/node-pools.md",
     )
 
 

@@ -4,13 +4,15 @@ It inspects the syntax tree for the usual comparisons of one attribute or of the
 overlook a reason, but does not invent one.
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from difflib import get_close_matches
+from string.templatelib import Template
 
 from vgpu_kube.cel import matching, syntax
 from vgpu_kube.quantity import format_size, parse_quantity, round_up_to_mib
 from vgpu_state import driver
 from vgpu_state.errors import MalformedInput
+from vgpu_state.objects.messages import Message
 
 Attributes = Mapping[str, Collection[str]]
 """Which values the attributes of our devices have, by their names."""
@@ -25,12 +27,12 @@ def explain_selector(expression: str, attributes: Attributes, *, largest_bytes: 
     for domain, name, constants in syntax.required_values(tree):
         values, wanted = attributes.get(name if domain == driver.NAME else f"{domain}/{name}"), list(map(shown_value, constants))
         if values is not None and not any(value in values for value in wanted):
-            yield f"its selector requires `{name}` to be `{'` or `'.join(wanted)}`{_instead(wanted[0], values)}"
+            yield _explain_value(t"its selector requires `{name}` to be " + _as_code(wanted, " or "), wanted[0], values)
         elif values is None and domain == driver.NAME:
             meant = get_close_matches(name, attributes, n=1, cutoff=0.5)
-            yield f"its selector names the attribute `{name}`, which no GPU has{_did_you_mean(meant)}"
+            yield Message(t"its selector names the attribute `{name}`, which no GPU has", *_did_you_mean(meant))
         elif values is None:
-            yield f"its selector uses attributes of `{domain}`; this driver's attributes are in `{driver.NAME}`"
+            yield Message(t"its selector uses attributes of `{domain}`", t"this driver's attributes are in `{driver.NAME}`")
     for wanted_bytes in map(_minimum_bytes, syntax.conditions(tree)):
         if wanted_bytes > largest_bytes:
             wanted_size = format_size(round_up_to_mib(wanted_bytes))
@@ -44,15 +46,19 @@ def shown_value(value: object) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def _instead(wanted: str, values: Collection[str]) -> str:
-    """Describes the values that the devices have. A large cluster has too many UUIDs to list."""
+def _explain_value(required: Template, wanted: str, values: Collection[str]) -> Message:
+    """Adds the values that the devices have. A large cluster has too many UUIDs to list."""
     if len(values) <= _MAX_VALUES:
-        return f"; the GPUs have {', '.join(f'`{value}`' for value in sorted(values))}"
-    return f", which no GPU has{_did_you_mean([value for value in values if value.lower() == wanted.lower()])}"
+        return Message(required, t"the GPUs have " + _as_code(sorted(values), ", "))
+    return Message(required + t", which no GPU has", *_did_you_mean(value for value in values if value.lower() == wanted.lower()))
 
 
-def _did_you_mean(meant: Collection[str]) -> str:
-    return "".join(f"; did you mean `{suggestion}`?" for suggestion in meant)
+def _did_you_mean(meant: Iterable[str]) -> list[Template]:
+    return [t"did you mean `{suggestion}`?" for suggestion in meant]
+
+
+def _as_code(values: Iterable[str], separator: str) -> Template:
+    return Template(*[part for value in values for part in (separator, *t"`{value}`")][1:])
 
 
 def _minimum_bytes(condition: syntax.Expr) -> int:

@@ -12,6 +12,7 @@ from vgpu_kube.scheduling.capacity import ZERO, Amounts
 from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request
 from vgpu_kube.scheduling.devices import DeviceId, Pool, PoolDevice
 from vgpu_kube.scheduling.packing import Demand, cannot_fit
+from vgpu_state.objects.messages import Message
 
 MAX_DEVICES = 32  # of one claim
 DISTINCT_DEVICES_SINCE = (1, 36)  # older schedulers can allocate a shared device to one request several times
@@ -270,9 +271,10 @@ class _Search:
             equal = (device.known.attribute(constraint.attribute) == value for device in bound)
             if value is None or (any(equal) if constraint.is_distinct else not all(equal)):
                 if not choice.request.asked.count:
-                    raise Undecided(
+                    fact = (
                         f"{choice.request.asked.who} has allocationMode All, and a device of {choice.device.node} "
-                        f"violates the constraint on {constraint.attribute}; the scheduler treats that as an error"
+                        f"violates the constraint on {constraint.attribute}"
                     )
+                    raise Undecided(Message(fact, "the scheduler treats that as an error"))
                 return False
         return True

@@ -5,6 +5,9 @@ as the value of the taint gpu-lost, and in its messages. `kubectl vgpu` recogniz
 """
 
 from enum import StrEnum
+from string.templatelib import Template
+
+from vgpu_state.objects.messages import Message
 
 PAGE = "docs/operate/gpu-health.md#upgrade-the-nvidia-driver"
 
@@ -25,16 +28,16 @@ class DriverFault(StrEnum):
     def remedy(self) -> str:
         reboot = "drain the node, which stops its pods, then reboot and uncordon it"
         repair = reboot if self is DriverFault.MISMATCH else "install the driver"
-        return f"unless the driver is being installed or its container is restarting, {repair}: {PAGE}"
+        return Message(t"unless the driver is being installed or its container is restarting, {repair}: " + Template(PAGE))
 
     @property
     def description(self) -> str:
         """The cause and its effect."""
-        return f"{self.cause}, so no GPU container can start; running containers work until they restart"
+        return Message(f"{self.cause}, so no GPU container can start", "running containers work until they restart")
 
     @property
     def message(self) -> str:
-        return f"{self.description}; {self.remedy}"
+        return Message(self.description, self.remedy)
 
 
 def find_in_message(message: str) -> DriverFault | None:

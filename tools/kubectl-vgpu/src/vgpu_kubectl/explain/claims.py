@@ -11,7 +11,6 @@ from vgpu_kube.pods.short_form import generated_templates, is_generated_name
 from vgpu_kubectl.explain.reader import PodReader
 from vgpu_kubectl.explain.reasons import Cause, Reason, about
 from vgpu_kubectl.model.messages.explanation import It
-from vgpu_kubectl.model.messages.foreign import parse_message
 from vgpu_kubectl.transport.errors import ApiFailed, NotFound
 
 
@@ -28,7 +27,7 @@ def read_claims(reader: PodReader, pod: Document) -> tuple[list[Document], list[
         except NotFound:
             lacking.append(_explain_missing(pod, entry))
         except ApiFailed as failure:
-            lacking += about(Cause.UNREADABLE_CLAIM, [parse_message(str(failure))])
+            lacking += about(Cause.UNREADABLE_CLAIM, [str(failure)])
     # Until the pod is bound, the scheduler discards this claim on each attempt.
     if pod["spec"].get("nodeName") and (extended := fields.extended_claim_status(pod)):
         with suppress(ApiFailed):

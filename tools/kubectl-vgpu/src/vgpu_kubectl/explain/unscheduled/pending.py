@@ -31,8 +31,7 @@ from vgpu_kubectl.explain.unscheduled.tenant import remedies, scheduler_message,
 from vgpu_kubectl.explain.unscheduled.tenant.view import NamespaceView, for_remedies
 from vgpu_kubectl.markup import Link, markup
 from vgpu_kubectl.model.events import NO_ROOM, scheduling_condition, scheduling_message
-from vgpu_kubectl.model.messages.explanation import Explanation, It, Part
-from vgpu_kubectl.model.messages.foreign import parse_message
+from vgpu_kubectl.model.messages.explanation import Explanation, It, Part, from_message
 from vgpu_kubectl.model.snapshot import Node, Snapshot, Ties
 from vgpu_kubectl.model.usability import is_generated, name_claim
 from vgpu_kubectl.output.lists import listed, listed_by_cause
@@ -81,7 +80,7 @@ def evaluate_pending(
         fit = _evaluate_requests(placement, claims, view)
         fit = fit or _evaluate_room(placement, for_remedies(view), can_advise=has_claims)
     except Undecided as reason:
-        fit = Fit(reasons=[Reason(Cause.UNDECIDED, parse_message(str(reason)).after("cannot predict the scheduler: "))])
+        fit = Fit(reasons=[Reason(Cause.UNDECIDED, from_message(str(reason)).after("cannot predict the scheduler: "))])
     if (fit.fits is not False or fit.fits_without) and (leak := _explain_leak(placement, pod, claims)):
         fit = replace(fit.plus([Reason(Cause.CAVEAT, leak)]), fits=False if fit.fits_without else None)
     fit = fit.plus(about(Cause.FOREIGN_NAMES, explain_short_form(pod, resources.unserved(placement))))
@@ -196,7 +195,7 @@ def _explain_unknown_names(placement: Placement, view: NamespaceView | None) -> 
     """Explains the device classes that do not exist, and the resources that are misspelled or were not converted."""
     if (classes := placement.snapshot.classes).is_complete:
         for request in placement.requests:
-            yield from map(parse_message, explain_class(request.asked, classes.selectors))
+            yield from map(from_message, explain_class(request.asked, classes.selectors))
     yield from resources.explain_misspelled(placement)
     yield from resources.explain_unconverted(placement, view)
     yield from resources.explain_legacy_names(placement, placement.document, view)

@@ -29,8 +29,7 @@ from vgpu_kubectl.explain.unscheduled.together import advise_on_requests
 from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.documents import format_taint
-from vgpu_kubectl.model.messages.explanation import Explanation, Part
-from vgpu_kubectl.model.messages.foreign import parse_message
+from vgpu_kubectl.model.messages.explanation import Explanation, Part, from_message
 from vgpu_kubectl.model.requests import DeviceClassIndex
 from vgpu_kubectl.model.snapshot import Node, shown_place
 from vgpu_kubectl.model.usability import driver_fault_of
@@ -103,7 +102,7 @@ def explain_drivers(placement: Placement) -> Iterator[Explanation]:
         for fault in filter(None, map(driver_fault_of, device.taints)):
             nodes[fault].add(node.name)
     for fault, names in nodes.items():
-        yield parse_message(fault.message).after(f"on {listed(sorted(names))}, ")
+        yield from_message(fault.message).after(f"on {listed(sorted(names))}, ")
 
 
 def explain_disks(placement: Placement) -> Iterator[Explanation]:
@@ -124,7 +123,7 @@ def explain_selectors(asked: RequestedDevices, devices: Sequence[PoolDevice]) ->
         for name, value in attributes.items():
             values[name if domain == driver.NAME else f"{domain}/{name}"].add(shown_value(value))
     return [
-        parse_message(message).after(f"{asked.who}: ")
+        from_message(message).after(f"{asked.who}: ")
         for selector in (asked.selectors if ours else ())
         for message in explain_selector(selector, values, largest_bytes=max(map(_memory_bytes, ours)))
     ]
@@ -139,7 +138,7 @@ def _explain(request: Request, placement: Placement) -> list[Part]:
         if evaluate(placement.snapshot.classes.selectors[asked.device_class], device.known) is True
     ]
     if misspelt := list(explain_capacities(asked)):
-        return list(map(parse_message, misspelt))
+        return list(map(from_message, misspelt))
     if reasons := admin.explain_unpublished(asked, placement) or _explain_dynamic_mig(request, of_class, placement):
         return reasons
     return _explain_percentage(request, of_class) or _explain_devices(request, of_class, everywhere, placement)
@@ -195,7 +194,7 @@ def _explain_devices(
     if not anywhere and _matches_other_kind(asked, everywhere, placement.snapshot.classes):
         # Without device taints, a node that cannot enforce limits also publishes only whole GPUs.
         advice = markup("if none is set, run `kubectl vgpu doctor`") if asked.kind is Kind.SHARE else ""
-        return [Explanation(parse_message(explain_other_kind(asked)), advice)]
+        return [Explanation(from_message(explain_other_kind(asked)), advice)]
     if not of_class:
         return [_explain_unpublished(asked, everywhere)]
     if not anywhere:
@@ -222,7 +221,7 @@ def _explain_unmatched(asked: RequestedDevices, of_class: Sequence[PoolDevice], 
     with suppress(MalformedInput):
         if gpu_choice.parse_choice(written) in choices:
             models = (str(device.known.attribute("productName")) for device in of_class)
-            return [parse_message(gpu_choice.explain_unmatched(written, models))]
+            return [from_message(gpu_choice.explain_unmatched(written, models))]
     return [
         Explanation(
             f"no GPU matches the annotation {gpu_choice.USE_GPU} that it was created with", "recreate it to apply the change"
@@ -272,7 +271,7 @@ def _explain_never(asked: RequestedDevices, matching: _ByNode, placement: Placem
         scope=scope,
     )
     is_distinct = asked.is_distinct or not placement.snapshot.repeats_devices
-    return list(map(parse_message, explain_too_large(replace(asked, is_distinct=is_distinct), most)))
+    return list(map(from_message, explain_too_large(replace(asked, is_distinct=is_distinct), most)))
 
 
 def _shortage(request: Request, matching: _ByNode, placement: Placement) -> Part:

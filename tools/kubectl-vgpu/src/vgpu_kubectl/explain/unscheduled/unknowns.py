@@ -14,8 +14,7 @@ from vgpu_kubectl.explain.unscheduled.placement import Placement
 from vgpu_kubectl.explain.unscheduled.resources import unserved
 from vgpu_kubectl.explain.unscheduled.shares import explain_selectors
 from vgpu_kubectl.markup import markup
-from vgpu_kubectl.model.messages.explanation import Explanation, Part
-from vgpu_kubectl.model.messages.foreign import parse_message
+from vgpu_kubectl.model.messages.explanation import Explanation, Part, from_message
 from vgpu_kubectl.model.snapshot import Snapshot, required_terms, shown_place
 
 _VOLUMES = "its persistent volumes"
@@ -44,7 +43,7 @@ def explain_hidden(placement: Placement) -> Iterator[Reason]:
 def explain_impossible(placement: Placement) -> Iterator[Explanation]:
     """Yields the errors that make a request unsatisfiable on any cluster."""
     for request in placement.requests:
-        yield from map(parse_message, (*explain_capacities(request.asked), *explain_cores(request.asked)))
+        yield from map(from_message, (*explain_capacities(request.asked), *explain_cores(request.asked)))
 
 
 def unchecked_rules(placement: Placement, pod: Document) -> list[str]:
@@ -64,7 +63,7 @@ def explain_unevaluated(request: Request, placement: Placement) -> list[Part]:
     for device in (device for node in (*placement.eligible, *unbound) for device in node.devices):
         match request.evaluate(device):
             case Unknown(reason):
-                return [parse_message(reason).after(f"cannot evaluate the selectors of {who}: ")]
+                return [from_message(reason).after(f"cannot evaluate the selectors of {who}: ")]
             case MissingKey(key):
                 return explain_selectors(request.asked, [device for node in placement.nodes for device in node.devices]) or [
                     Explanation(

@@ -6,10 +6,12 @@ is ready to paste. So no text from a pod or an Event is ever printed as a comman
 
 from dataclasses import dataclass, replace
 from enum import Enum
+from string.templatelib import Template
 from typing import NoReturn
 
 from vgpu_kube.pods.container_rules import ASK_FOR_PRIVILEGES
 from vgpu_kubectl.markup import markup
+from vgpu_state.objects import messages
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +131,17 @@ REINSTALL = Explanation(Remedy(InstallationChange.REINSTALL))
 
 def add_component(name: str) -> Explanation:
     return Explanation(Remedy(ComponentChange(name, is_added=True, helm_value=f"components.{name}=true")))
+
+
+def from_message(message: str) -> Explanation:
+    """Returns a message of the code that we share with the services, with its code, links and remedies as values."""
+    return Explanation(*map(_from_clause, messages.Message(message).clauses))
+
+
+def _from_clause(clause: messages.Clause) -> Part:
+    if isinstance(clause, messages.AddComponent):
+        return add_component(clause.name).after(clause.lead)
+    return markup(clause) if isinstance(clause, Template) else clause
 
 
 def remove_component(name: str) -> Explanation:

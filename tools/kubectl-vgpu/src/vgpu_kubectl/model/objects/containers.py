@@ -7,7 +7,7 @@ from typing import NamedTuple
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.markup import markup
-from vgpu_kubectl.model.messages.explanation import Explanation, Part
+from vgpu_kubectl.model.messages.explanation import Explanation, Part, from_message
 from vgpu_kubectl.model.messages.foreign import parse_message
 from vgpu_state import driver
 from vgpu_state.objects import driver_faults
@@ -124,7 +124,7 @@ def advise_on_broken_gpu(pod: Document) -> Part:
 def advise_on_driver(pod: Document, fault: driver_faults.DriverFault) -> Explanation:
     """Returns the fault with its remedy, for the pod's author."""
     keep = "" if fields.has_terminated(pod) else "keep the pod while it works, because other nodes may have the same fault"
-    return Explanation(parse_message(fault.description), keep, parse_message(fault.remedy).after("for an administrator: "))
+    return Explanation(from_message(fault.description), keep, from_message(fault.remedy).after("for an administrator: "))
 
 
 def _gpu_faults(status: Document) -> Iterator[tuple[str, str]]:
