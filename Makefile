@@ -121,14 +121,15 @@ lint: $(READY)  ## ruff, formatting, import contracts
 	$(BIN)/lint-imports
 
 type: $(READY)  ## mypy --strict
-	$(BIN)/mypy $(PACKAGES:%=%/src) playground benchmarks .ci/check.py docs/generate.py library/*.py deploy/compile_*.py deploy/helm/generate.py
+	$(BIN)/mypy $(PACKAGES:%=%/src) playground benchmarks .ci/check.py docs/generate.py library/*.py deploy/*.py deploy/helm/generate.py
 
 docs: $(READY)  ## regenerates docs/reference/flags.md and metrics.md
 	$(BIN)/python docs/generate.py
 
-chart:  ## copies the admission rules, alerts and dashboards from deploy/kustomize into the Helm chart
-	$(PYTHON) deploy/helm/generate.py deploy/helm/vgpu
-	$(PYTHON) deploy/mig_classes.py > deploy/kustomize/components/extended-resource/mig-classes.yaml
+chart: $(READY)  ## copies the admission rules, alerts and dashboards from deploy/kustomize into the Helm chart
+	$(BIN)/python deploy/quota_policies.py
+	$(BIN)/python deploy/helm/generate.py deploy/helm/vgpu
+	$(BIN)/python deploy/mig_classes.py > deploy/kustomize/components/extended-resource/mig-classes.yaml
 
 proto: $(READY)  ## the generated messages, from shared/proto/protos
 	$(BIN)/python shared/proto/generate.py

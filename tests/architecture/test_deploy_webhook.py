@@ -1,5 +1,6 @@
 """The webhook's manifests: its privileges, and when the API server calls it."""
 
+import runpy
 from pathlib import Path
 
 import pytest
@@ -155,4 +156,12 @@ def test_each_quota_policy_has_the_keys_of_the_webhook_and_the_plugin() -> None:
     text = (ROOT / "deploy/kustomize/base/quotas.yaml").read_text()
     patterns = quota_keys.GPUS, quota_keys.SHORT_FORM, quota_keys.MEMORY, quota_keys.CORES
 
-    assert [text.count(f"key.matches('{pattern.pattern}')") for pattern in patterns] == [3, 3, 3, 3]
+    assert [text.count(f"key.matches('{pattern.pattern}')") for pattern in patterns] == [3, 3, 3, 3], "run make chart"
+
+
+def test_make_chart_writes_a_changed_key_into_each_quota_policy() -> None:
+    text = (ROOT / "deploy/kustomize/base/quotas.yaml").read_text()
+    outdated = text.replace("(v?gpu|mig-)", "gpu").replace("(memory|cores|count)", "memory")
+
+    assert outdated != text
+    assert runpy.run_path(str(ROOT / "deploy/quota_policies.py"))["with_current_keys"](outdated) == text

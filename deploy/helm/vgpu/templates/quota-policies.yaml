@@ -2,7 +2,7 @@
 {{- if not .Values.devicePluginOnly }}
 # A ResourceQuota on GPUs counts only some of the ways to get one. So a namespace with such a quota gets only what that quota
 # counts, until it has GPU budgets for what the quota measures: docs/operate/webhook.md#resourcequotas.
-# shared/kube/src/vgpu_kube/pods/quota_keys.py explains the keys and `missingBudgets`.
+# shared/kube/src/vgpu_kube/pods/quota_keys.py explains `missingBudgets`. It has the keys, which `make chart` writes here.
 #
 # Each quota of the namespace is the parameter of one evaluation, so a namespace without quotas costs nothing. Scopes are ignored,
 # because a claim does not show its pod's.

@@ -1,7 +1,7 @@
 """The values of this service: a container as the runtime describes it, and what dra-plugin wants to change in it."""
 
 from dataclasses import dataclass, field
-from enum import Enum, StrEnum, auto
+from enum import Enum, StrEnum
 
 from vgpu_state.container_abi import Mount
 
@@ -88,14 +88,6 @@ class UnclaimedGpus:
     def has_nvidia_runtime(self) -> bool:
         """Whether the pod has chosen NVIDIA's runtime. Other pods get GPUs only where that is the default."""
         return "nvidia" in self.pod.runtime_handler
-
-
-class Verdict(Enum):
-    """dra-plugin's decision about unclaimed GPUs. They are `KEPT` if they are denied, but the container still runs with them."""
-
-    ALLOWED = auto()
-    DENIED = auto()
-    KEPT = auto()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,12 +13,13 @@ from vgpu_daemon import backoff, memory
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.grpc import context
 from vgpu_daemon.grpc.status import PeerFailed
-from vgpu_nri.containers import SynchronizeReport, Verdict
+from vgpu_nri.containers import SynchronizeReport
 from vgpu_nri.ledger.ledger import Ledger
 from vgpu_nri.partitions_client import PartitionsClient
 from vgpu_nri.protocol.session import Session
 from vgpu_nri.telemetry import Telemetry
 from vgpu_state.errors import NotReady, VgpuError
+from vgpu_state.objects.unrequested import Verdict
 
 _log = structlog.get_logger()
 _RELEASE_S = 1.0

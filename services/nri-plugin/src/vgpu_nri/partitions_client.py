@@ -8,10 +8,11 @@ from google.protobuf.message import DecodeError, Message
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.grpc.status import PeerFailed
 from vgpu_nri import hook_rules
-from vgpu_nri.containers import Adjustment, Pod, Stage, SynchronizeReport, UnclaimedGpus, Verdict, VgpuContainer
+from vgpu_nri.containers import Adjustment, Pod, Stage, SynchronizeReport, UnclaimedGpus, VgpuContainer
 from vgpu_nri.protocol.session import Session
 from vgpu_proto import partitions
 from vgpu_state.container_abi import Mount
+from vgpu_state.objects.unrequested import Verdict
 
 _SERVICE = "/vgpu.partitions.v1.Partitions"
 _STAGES = {

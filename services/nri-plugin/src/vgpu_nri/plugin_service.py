@@ -17,7 +17,7 @@ from grpclib.const import Status
 
 from vgpu_daemon.grpc import context, status
 from vgpu_nri import hook_rules, telemetry, wire
-from vgpu_nri.containers import HookTarget, Stage, UnclaimedGpus, Verdict, VgpuContainer
+from vgpu_nri.containers import HookTarget, Stage, UnclaimedGpus, VgpuContainer
 from vgpu_nri.ledger.ledger import Ledger
 from vgpu_nri.ledger.node_runtime import NodeRuntime
 from vgpu_nri.partitions_client import PartitionsClient
@@ -25,6 +25,7 @@ from vgpu_nri.protocol.session import Session
 from vgpu_nri.protocol.ttrpc.envelope import Request, Response
 from vgpu_nri.telemetry import HookCall, Telemetry
 from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed, VgpuError
+from vgpu_state.objects.unrequested import Verdict
 
 _log = structlog.get_logger()
 

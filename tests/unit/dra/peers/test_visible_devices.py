@@ -17,11 +17,12 @@ from vgpu_daemon.kernel.boottime import boottime_s
 from vgpu_dra.events.recorder import NoRecorder
 from vgpu_dra.partitions.pod_resources_client import PodResourcesClient
 from vgpu_dra.peers.unchecked_containers import UncheckedContainers
-from vgpu_dra.peers.visible_devices import NamedGpus, Verdict, VisibleDevicesCheck
+from vgpu_dra.peers.visible_devices import NamedGpus, VisibleDevicesCheck
 from vgpu_kube.kubelet.pod_resources import SOCKET
 from vgpu_simulator.kubelet.claims import ClaimCache
 from vgpu_simulator.kubelet.pod_resources import KubeletPod, PodResources
 from vgpu_state.errors import NotReady
+from vgpu_state.objects.unrequested import Verdict
 from vgpu_testkit.dra.tree import DraTree
 from vgpu_testkit.dra.values import POD, RUNTIME_ID
 from vgpu_testkit.messages import Mentions

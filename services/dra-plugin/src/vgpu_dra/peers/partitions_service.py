@@ -20,7 +20,7 @@ from vgpu_dra.partitions.values import AssignedPartition
 from vgpu_dra.peers import wire
 from vgpu_dra.peers.nri_lease import NriLease
 from vgpu_dra.peers.session_list import SessionList
-from vgpu_dra.peers.visible_devices import Verdict, VisibleDevicesCheck
+from vgpu_dra.peers.visible_devices import VisibleDevicesCheck
 from vgpu_dra.preconditions.runtime import Runtime
 from vgpu_gpus.edits import GPU_NODE
 from vgpu_proto import partitions
@@ -28,6 +28,7 @@ from vgpu_state import ids
 from vgpu_state.claims import Binding, PodRef
 from vgpu_state.errors import MalformedInput, NotReady, Superseded, VgpuError
 from vgpu_state.ids import ClaimUid, RuntimeId
+from vgpu_state.objects.unrequested import Verdict
 
 _SERVICE = "/vgpu.partitions.v1.Partitions/"
 _TRIM_DELAY_S = 0.5

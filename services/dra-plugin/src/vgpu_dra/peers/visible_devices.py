@@ -5,7 +5,6 @@ A device plugin passes its GPUs in that variable, and a pod can override it. So 
 
 import asyncio
 from dataclasses import dataclass
-from enum import Enum, auto
 
 from vgpu_dra.events.documents import Reason, Severity
 from vgpu_dra.events.recorder import Recorder
@@ -14,6 +13,7 @@ from vgpu_dra.peers.unchecked_containers import Outcome, UncheckedContainers
 from vgpu_state.claims import PodRef
 from vgpu_state.ids import RuntimeId
 from vgpu_state.objects import unrequested
+from vgpu_state.objects.unrequested import Verdict
 
 _SHARE_ADVICE = "to run on a GPU, add `manager.nvidia.com/memory: 4Gi` to its resources.limits, with the size that it needs"
 _UNCHECKED = "it started while this driver could not check it"
@@ -23,14 +23,6 @@ _WHY_KEPT = {
     Outcome.NOT_PERMITTED: f"{_UNCHECKED}, and dra-plugin lacks permission to stop it",
     Outcome.HAS_GPUS: f"{_UNCHECKED}, and kubelet does not report the requests of init containers",
 }
-
-
-class Verdict(Enum):
-    """Whether a container may have the GPUs that it names. They are `KEPT` if it may not, but runs with them."""
-
-    ALLOWED = auto()
-    DENIED = auto()
-    KEPT = auto()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,6 +1,6 @@
 """Which keys of a ResourceQuota limit GPUs, and which budgets a namespace needs to get what such a quota cannot count. Pure.
 
-The policies in deploy/kustomize/base/quotas.yaml have the same patterns.
+`make chart` writes the patterns into the policies in deploy/kustomize/base/quotas.yaml.
 """
 
 import re

@@ -1,6 +1,7 @@
-"""The Events about a container that names GPUs without a request, and the advice for it. dra-plugin writes them."""
+"""What dra-plugin decides, reports and advises about a container that names GPUs without a request."""
 
 import re
+from enum import Enum, auto
 from typing import Final
 
 REASON_NONE: Final = "VgpuGpuNotRequested"  # the container gets no GPU
@@ -15,6 +16,14 @@ PAGE: Final = "docs/operate/security.md#gpus-without-a-claim"
 
 _SHOWN_ID_CHARACTERS = 13  # as crictl shows it
 _SUBJECT = re.compile(r"container (\S+)(?: \(ID (\w+)\))?")
+
+
+class Verdict(Enum):
+    """Whether a container may have the GPUs that it names. They are `KEPT` if it may not, but runs with them."""
+
+    ALLOWED = auto()
+    DENIED = auto()
+    KEPT = auto()
 
 
 def name_instance(container: str, runtime_id: str) -> str:
