@@ -63,7 +63,7 @@ _GROUPS = {
     "switching": "switching",  # it waits twice for five minutes, in which the others can work
     "control-plane": "admission unclaimed_pods quota_policies slice_rules extension_admission webhook_claims webhook_warnings "
     "webhook_migration manual_examples write_policies why_oracle mig_layouts packing placeholders waiting_pods counted_twice "
-    "max_memory web_page",
+    "max_memory reapplied_manifests web_page",
     "processes": "assignment_modes rolling vgpu_kills pool_modes restore startup_taint small_shares",
 }
 # Each of these is a group by itself. It takes minutes, so the other processes would be idle if it started last. Modules with a
