@@ -325,6 +325,32 @@ def test_the_slow_import_of_the_client_leaves_the_event_loop_free_for_kubelet(tm
     assert subprocess.check_output([sys.executable, "-c", _IMPORTING_THREADS], env=env, text=True) == "{False}\n"
 
 
+_LOADED_CLASSES = """
+import asyncio, functools, sys
+import vgpu_webhook.app
+from vgpu_kube.connection import KubeApi, connect
+async def main():
+    api = KubeApi(functools.partial(connect, user_agent="test"))
+    print(await api.request("POST", "/x", body={"sent": [1]}))
+    await api.close()
+asyncio.run(main())
+print([name for name in sys.modules if name.startswith(("kubernetes_asyncio.client.api.", "kubernetes_asyncio.client.models."))])
+"""
+
+
+async def test_request_loads_no_generated_class_of_the_client(tmp_path: Path) -> None:
+    """They would take over 20 MiB in each service."""
+
+    async def echo(request: web.Request) -> web.Response:
+        return web.json_response(await request.json())
+
+    async with serving(echo) as address:
+        env = {"KUBECONFIG": cluster_environment(tmp_path, address, node="a")["KUBECONFIG"], "HOME": str(tmp_path)}
+        printed = await asyncio.to_thread(subprocess.check_output, [sys.executable, "-c", _LOADED_CLASSES], env=env, text=True)
+
+    assert printed == "{'sent': [1]}\n[]\n"
+
+
 async def test_time_follows_the_date_of_successful_responses(virtual_time: VirtualTime) -> None:
     async def answer(request: web.Request) -> web.Response:
         return web.json_response({}, status=int(request.query["status"]), headers={"Date": request.query["date"]})

@@ -8,9 +8,6 @@ from collections.abc import Coroutine, Mapping
 from functools import partial
 from typing import Any, NoReturn
 
-# `connect` needs it. The import is faster here, because the supervisor has paused garbage collection.
-import kubernetes_asyncio.config  # noqa: F401
-
 from vgpu_daemon import logs, memory, run
 from vgpu_daemon.api_outage import ApiOutage
 from vgpu_daemon.http.endpoint import Endpoint

@@ -1,8 +1,7 @@
 """Requests to the API server, with plain JSON documents in and out. Every failure is raised as an error of `vgpu_kube.errors`.
 
-The import of kubernetes-asyncio takes almost a second and 50 MiB. It is done at the first request or by `prepare`, on a thread:
-the event loop must stay free for kubelet, which waits one second for GetInfo. The typed calls of kubernetes-asyncio are not
-used, since they drop fields that only a newer API server has.
+kubernetes-asyncio is imported at the first request or by `prepare`, on a thread: the event loop must stay free for kubelet,
+which waits one second for GetInfo. Its typed calls are not used, since they drop fields that only a newer API server has.
 """
 
 import asyncio
@@ -40,6 +39,12 @@ _CONTENT_TYPES: Mapping[str, str] = {"PATCH": "application/merge-patch+json"}
 _OUTAGE_STATUSES = (401, 502, 503, 504)  # the credentials are no longer accepted, or only a load balancer has responded
 
 
+def import_client() -> None:
+    """Imports the parts of kubernetes-asyncio that `connect` needs."""
+    importlib.import_module("vgpu_kube.http.slim_client")
+    importlib.import_module("kubernetes_asyncio.config")
+
+
 async def connect(
     kubeconfig: Path | None = None, *, user_agent: str
 ) -> Any:  # Any: kubernetes_asyncio's ApiClient, imported late
@@ -50,7 +55,7 @@ async def connect(
     Raises:
         ApiUnavailable: there is neither a service account nor a kubeconfig, or their certificates cannot be used.
     """
-    await asyncio.to_thread(importlib.import_module, "kubernetes_asyncio.config")
+    await asyncio.to_thread(import_client)
     from kubernetes_asyncio import client, config
 
     configuration = client.Configuration()

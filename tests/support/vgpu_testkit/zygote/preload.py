@@ -1,6 +1,5 @@
 """Imported by the zygote only: fills, once, the caches that each start of a service would otherwise fill."""
 
-import importlib
 import os
 import sys
 from contextlib import suppress
@@ -11,6 +10,7 @@ import betterproto
 from vgpu_dra.library import hook_check
 from vgpu_dra.library.builtin_files import built_folder
 from vgpu_dra.partitions import node
+from vgpu_kube.connection import import_client
 
 _SIMULATED_DRIVER = Path(os.environ["LD_PRELOAD"]).with_name("libcuda.so.1")
 _IS_HOOKED = hook_check.validate_hooks(built_folder(), driver=_SIMULATED_DRIVER) == hook_check.Hooked()
@@ -26,7 +26,7 @@ def _validate_hooks(built, *, driver):
 
 node.validate_hooks = _validate_hooks
 
-importlib.import_module("kubernetes_asyncio.config")
+import_client()
 for name in ("kubernetes_asyncio.config", "kubernetes_asyncio.config.kube_config"):
     del sys.modules[name]  # they read KUBECONFIG when they are imported
 for message in betterproto.Message.__subclasses__():
