@@ -26,7 +26,10 @@ def test_modules_of_a_service_that_nothing_starts_are_found():
 
 def test_no_package_installs_an_import_hook():
     """Neither a finder, an alias in `sys.modules`, a module's `__getattr__`, nor a file that Python runs when it starts."""
-    assert _grep(_HOOKS, "*/src/*.py") == set()
+    slim_client = "shared/kube/src/vgpu_kube/http/slim_client.py"  # it registers a library's packages under their own names
+
+    assert _grep(_HOOKS, "*/src/*.py", f":!{slim_client}") == set()
+    assert _grep(_HOOKS, slim_client) == {"sys.modules[package] = "}
     assert _grep(".", "*.pth", "*sitecustomize.py", "*usercustomize.py") == set()
 
 

@@ -54,7 +54,7 @@ def site(cluster: Cluster) -> Iterator[Site]:
 
 def _pod(site: Site, name: str) -> Object:
     limits, annotations, spec = _PODS[name]
-    containers = [{"name": f"c{number}", "image": "none", "resources": {"limits": one}} for number, one in enumerate(limits)]
+    containers = [{"name": f"c{number}", "image": "none", "resources": {"limits": own}} for number, own in enumerate(limits)]
     whole_spec = site.pod(containers=containers, **spec)["spec"]
     del whole_spec["resourceClaims"]
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "annotations": annotations}, "spec": whole_spec}

@@ -19,6 +19,7 @@ import yaml
 from vgpu_kubectl.model.messages import explanation
 from vgpu_kubectl.output.prose import as_text
 from vgpu_kubectl.parser import cluster_parser, node_parser
+from vgpu_state.objects import messages as shared
 from vgpu_testkit.surface import inputs, source
 
 VALUE = "…"
@@ -112,6 +113,8 @@ def strings(module: str, node: ast.AST) -> Iterator[str]:
             yield text
         case ast.Call(func=ast.Name(id="add_component" | "remove_component" as function), args=[ast.Constant(value=str(name))]):
             yield as_text(getattr(explanation, function)(name))
+        case ast.Call(func=ast.Name(id="AddComponent"), args=[ast.Constant(), *_] as arguments):
+            yield as_text(explanation.from_message(shared.Message(shared.AddComponent(*map(ast.literal_eval, arguments)))))
         case ast.JoinedStr(values=parts) | ast.TemplateStr(values=parts):
             yield "".join(str(part.value) if isinstance(part, ast.Constant) else _filled(module, part.value) for part in parts)
             yield from (text for part in parts if not isinstance(part, ast.Constant) for text in strings(module, part))

@@ -1,7 +1,7 @@
 """Imports the client of kubernetes-asyncio without its generated class for each API group and type, which would take 23 MiB.
 
 The `__init__` of its packages imports all of them. So this module registers the packages without running that. Import it before
-`kubernetes_asyncio.config`. The typed calls and `watch` are then unavailable.
+`kubernetes_asyncio.config`. Only that, `ApiClient` and `Configuration` are then available.
 """
 
 import sys
