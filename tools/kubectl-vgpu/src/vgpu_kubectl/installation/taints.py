@@ -1,8 +1,9 @@
 """The remedy for each taint that makes a GPU unschedulable. Pure."""
 
-from vgpu_kubectl.markup import join, markup
+from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.devices import taint_rules
 from vgpu_kubectl.model.messages.explanation import from_message
+from vgpu_kubectl.output.prose import as_text
 from vgpu_state.objects import driver_faults
 
 _TAINT_ADVICE = {
@@ -42,5 +43,5 @@ def advice_for(taint: str) -> str:
     """Returns the remedy for a taint, as `Gpu.taints` has it."""
     key, _, value = taint.partition(" ")
     if key == "gpu-lost" and (fault := driver_faults.find_by_value(value)):
-        return join("; ", map(str, from_message(fault.message).clauses))
+        return as_text(from_message(fault.message))
     return _TAINT_ADVICE.get(key, _UNHEALTHY_ADVICE)

@@ -8,7 +8,7 @@ Only the random identifiers count as equal: the pod's UID, and the names of the 
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from typing import Any
 
 from vgpu_kube import fields
@@ -37,28 +37,24 @@ class SharedAnswers[Answer]:
         given: Hashable = None,
     ) -> Answer | None:
         """Returns the answer, or None if the limit is reached. `given` is all else that `evaluate` knows about this pod."""
-        subject, names = {"pod": pod, "claims": list(claims)}, names_of(pod, claims)
-        values = _Values(pod["metadata"].get("uid"), _generated_names(claims))
+        subject, values = {"pod": pod, "claims": list(claims)}, _Values(pod, claims)
         for shape, answers in self._answers.items():
-            if (shared := answers.get((given, values.of(subject, shape)))) and shared[1].isdisjoint(names):
+            if (shared := answers.get((given, values.of(subject, shape)))) and shared[1].isdisjoint(values.names):
                 return shared[0]
         if not self._evaluations_left:
             return None
         self._evaluations_left -= 1
         recorded = _Recorded(subject, reads := _Reads())
         answer = evaluate(recorded["pod"], recorded["claims"])
-        if (words := set(_WORD.findall(repr(answer)))).isdisjoint(names):
+        if (words := set(_WORD.findall(repr(answer)))).isdisjoint(values.names):
             shape = reads.shape()
             self._answers[shape][given, values.of(subject, shape)] = answer, words
         return answer
 
 
-def names_of(pod: Document, claims: Sequence[Document]) -> set[str]:
-    """Returns the names of the pod and of its generated claims."""
-    return {pod["metadata"]["name"], *_generated_names(claims)}
-
-
-def without_names(text: str, names: Collection[str]) -> str:
+def without_names(text: str, pod: Document, claims: Sequence[Document]) -> str:
+    """Removes the names of the pod and of its generated claims."""
+    names = _Values(pod, claims).names
     return _WORD.sub(lambda word: "" if word[0] in names else word[0], text)
 
 
@@ -80,11 +76,12 @@ class _Reads:
 
 
 class _Values:
-    """Reduces the documents of one pod to the values that an evaluation has read."""
+    """Reduces a pod's documents to the values that an evaluation has read. `names` are its own and its generated claims'."""
 
-    def __init__(self, uid: str | None, generated_names: Sequence[str]) -> None:
-        self._uid = uid
-        self._aliases = {name: ("generated", position) for position, name in enumerate(generated_names)}
+    def __init__(self, pod: Document, claims: Sequence[Document]) -> None:
+        self._uid = pod["metadata"].get("uid")
+        self._aliases = {name: ("generated", position) for position, name in enumerate(_generated_names(claims))}
+        self.names = {pod["metadata"]["name"], *self._aliases}
 
     def of(self, value: Any, shape: _Shape, field: str = "") -> Hashable:
         if isinstance(value, str):

@@ -117,8 +117,7 @@ class ListReader(PodReader):
             # A pod's own charge does not count against it. Without a denial, pending claims count only for a claim to be created.
             is_charged = denials or not all(fields.claim_names(pod).values())
             charged = self._charged_in(_namespace(pod)).get(pod["metadata"].get("uid", ""), ()) if is_charged else ()
-            names = likeness.names_of(pod, claims)
-            given = *charged, *(likeness.without_names(str(denial), names) for denial in denials)
+            given = *charged, *(likeness.without_names(str(denial), pod, claims) for denial in denials)
             found = self._limits.find(pod, claims, partial(self._explain_limits, reports=denials), given=given)
         return [_TOO_MANY] if found is None else found
 

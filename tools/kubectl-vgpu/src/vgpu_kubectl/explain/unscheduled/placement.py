@@ -77,6 +77,7 @@ class Placement:
 
     @cached_property
     def ties(self) -> Ties:
+        """Found only if needed, because that reads the pod's name, after which the page cannot share the answer."""
         return self._ties or self.snapshot.ties_of(self.document, self.claim_documents)
 
     def matches(self) -> Iterator[tuple[Node, Request, PoolDevice]]:

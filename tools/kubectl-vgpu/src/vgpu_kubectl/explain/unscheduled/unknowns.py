@@ -80,7 +80,7 @@ def explain_unevaluated(request: Request, placement: Placement) -> list[Part]:
 
 def unmodeled_rules(pod: Document, snapshot: Snapshot) -> list[str]:
     """Returns the scheduling rules that apply to the pod, and that `Placement` does not model."""
-    rules = [rule for rule in unchecked_in_spec(pod) if rule != _VOLUMES or snapshot.find_volumes(pod) is None]
+    rules = [rule for rule in _unchecked_in_spec(pod) if rule != _VOLUMES or snapshot.find_volumes(pod) is None]
     repelling = (
         term.get("labelSelector") for node in snapshot.nodes for neighbor in node.pods for term in neighbor.anti_affinity
     )
@@ -89,7 +89,7 @@ def unmodeled_rules(pod: Document, snapshot: Snapshot) -> list[str]:
     return rules
 
 
-def unchecked_in_spec(pod: Document) -> list[str]:
+def _unchecked_in_spec(pod: Document) -> list[str]:
     spec = pod["spec"]
     containers = fields.containers(pod)
     spread = (constraint.get("whenUnsatisfiable") for constraint in spec.get("topologySpreadConstraints") or ())

@@ -133,6 +133,10 @@ def add_component(name: str) -> Explanation:
     return Explanation(Remedy(ComponentChange(name, is_added=True, helm_value=f"components.{name}=true")))
 
 
+def remove_component(name: str) -> Explanation:
+    return Explanation(Remedy(ComponentChange(name, is_added=False, helm_value=f"components.{name}=false")))
+
+
 def from_message(message: str) -> Explanation:
     """Returns a message of the code that we share with the services, with its code, links and remedies as values."""
     return Explanation(*map(_from_clause, messages.Message(message).clauses))
@@ -142,7 +146,3 @@ def _from_clause(clause: messages.Clause) -> Part:
     if isinstance(clause, messages.AddComponent):
         return add_component(clause.name).after(clause.lead)
     return markup(clause) if isinstance(clause, Template) else clause
-
-
-def remove_component(name: str) -> Explanation:
-    return Explanation(Remedy(ComponentChange(name, is_added=False, helm_value=f"components.{name}=false")))
