@@ -25,7 +25,7 @@ x-created: &created {create_host_path: true}
 services:
   dra-plugin:
     <<: *service
-    image: vgpu-dra-plugin:0.12.0
+    image: vgpu-dra-plugin:0.13.0
     build: {context: ., target: dra-plugin}
     environment:
       VGPU_CLAIMS_FROM: /etc/vgpu-claims
@@ -58,7 +58,7 @@ services:
 
   monitor:
     <<: *service
-    image: vgpu-monitor:0.12.0
+    image: vgpu-monitor:0.13.0
     build: {context: ., target: monitor}
     environment:
       VGPU_DRIVER_ROOT: /driver-root
@@ -76,7 +76,7 @@ services:
 
   nri-plugin:
     <<: *service
-    image: vgpu-nri-plugin:0.12.0
+    image: vgpu-nri-plugin:0.13.0
     build: {context: ., target: nri-plugin}
     security_opt: [no-new-privileges:true]
     volumes:
@@ -90,7 +90,7 @@ services:
 
   registry:
     <<: *service
-    image: vgpu-registry:0.12.0
+    image: vgpu-registry:0.13.0
     build: {context: ., target: registry}
     # The DaemonSet says why registry is a user of its own.
     user: "61871:0"

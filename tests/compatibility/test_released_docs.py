@@ -20,7 +20,7 @@ _PRODUCT = ("deploy", "library", "services", "shared", "simulator", "tools")
 _VARIABLE = r"\b[A-Z][A-Z0-9]*(_[A-Z0-9]+)+\b"
 # The manual has these too, but they belong to other programs, to a recipe, or to a user's quota or configuration.
 _FOREIGN_LABELS = re.compile(
-    r"hami.io/device-cordon|(limits|requests)\..*|manager.nvidia.com/gpu-memory"
+    r"hami.io/(device-cordon|numa-alignment)|(limits|requests)\..*|manager.nvidia.com/gpu-memory"
     r"|nvidia.com/(gpu.deploy.(dra-driver|mig-manager)|gpu.present|gpu.shared|mig.config.state)"
 )
 # Runs under both versions.

@@ -43,7 +43,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: controller
-          image: vgpu-webhook:0.12.0
+          image: vgpu-webhook:0.13.0
           imagePullPolicy: IfNotPresent
           command: [python, -m, vgpu_daemon.keeper, vgpu_controller]
           env:

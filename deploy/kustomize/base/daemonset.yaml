@@ -55,7 +55,7 @@ spec:
         seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: dra-plugin
-          image: vgpu-dra-plugin:0.12.0
+          image: vgpu-dra-plugin:0.13.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_IP
@@ -139,7 +139,7 @@ spec:
             - {name: driver-vulkan, mountPath: /host-icd/etc/vulkan, readOnly: true}
             - {name: pool-config, mountPath: /pool-config, readOnly: true}
         - name: nri-plugin
-          image: vgpu-nri-plugin:0.12.0
+          image: vgpu-nri-plugin:0.13.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_IP
@@ -183,7 +183,7 @@ spec:
         # ends: after a restart alone, nri-plugin would have to connect again. Then containerd 2 starts no container on the node
         # until all those have ended that are being stopped.
         - name: nri-plugin-spare
-          image: vgpu-nri-plugin:0.12.0
+          image: vgpu-nri-plugin:0.13.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_IP
@@ -221,7 +221,7 @@ spec:
             - {name: debug, mountPath: /run/vgpu-manager/debug}
             - {name: nri, mountPath: /var/run/nri, readOnly: true}
         - name: registry
-          image: vgpu-registry:0.12.0
+          image: vgpu-registry:0.13.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_IP

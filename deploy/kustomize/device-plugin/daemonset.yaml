@@ -45,7 +45,7 @@ spec:
         seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: device-plugin
-          image: vgpu-device-plugin:0.12.0
+          image: vgpu-device-plugin:0.13.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_IP

@@ -46,7 +46,7 @@ spec:
         seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: gpu-setup
-          image: vgpu-dra-plugin:0.12.0
+          image: vgpu-dra-plugin:0.13.0
           imagePullPolicy: IfNotPresent
           command: [python, -m, vgpu_gpu_setup]
           env:

@@ -67,7 +67,7 @@ spec:
           volumeMounts:
             - {name: staged, mountPath: /staged}
         - name: install
-          image: vgpu-dra-plugin:0.12.0
+          image: vgpu-dra-plugin:0.13.0
           imagePullPolicy: IfNotPresent
           env:
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}
@@ -92,7 +92,7 @@ spec:
       containers:
         # A DaemonSet's pod cannot complete. It is Ready once the library is installed.
         - name: idle
-          image: vgpu-dra-plugin:0.12.0
+          image: vgpu-dra-plugin:0.13.0
           imagePullPolicy: IfNotPresent
           env:
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}

@@ -45,7 +45,7 @@ spec:
         seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: monitor
-          image: vgpu-monitor:0.12.0
+          image: vgpu-monitor:0.13.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_IP

@@ -41,7 +41,7 @@ spec:
         seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: mps
-          image: vgpu-device-plugin:0.12.0
+          image: vgpu-device-plugin:0.13.0
           imagePullPolicy: IfNotPresent
           command: [python, -m, vgpu_mps]
           env:

@@ -35,7 +35,7 @@ spec:
         seLinuxOptions: {type: spc_t, level: s0}
       initContainers:
         - name: driver
-          image: vgpu-simulator:0.12.0
+          image: vgpu-simulator:0.13.0
           imagePullPolicy: IfNotPresent
           env:
             # A model's name, or /models/KEY for a key of the ConfigMap vgpu-simulator-models.
@@ -64,7 +64,7 @@ spec:
       containers:
         # A DaemonSet's pod cannot complete. It is Ready once the files are installed.
         - name: idle
-          image: vgpu-simulator:0.12.0
+          image: vgpu-simulator:0.13.0
           imagePullPolicy: IfNotPresent
           env:
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}

@@ -51,7 +51,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: webhook
-          image: vgpu-webhook:0.12.0
+          image: vgpu-webhook:0.13.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_IP

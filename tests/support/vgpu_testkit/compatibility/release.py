@@ -17,7 +17,7 @@ from vgpu_simulator.cluster.machine import Machine
 from vgpu_state import __version__
 from vgpu_testkit.compatibility import commits
 
-VERSION, COMMIT = "0.11.0", "529c84cc"
+VERSION, COMMIT = "0.12.0", "8a044630d"
 """The last release."""
 
 _WORKLOADS = (
