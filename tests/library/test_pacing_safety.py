@@ -55,6 +55,19 @@ def test_short_launches_share_their_events_and_make_one_other_call(calls_of):
     assert len(calls) < 2.5 * 1600
 
 
+def test_the_time_of_an_unfinished_event_is_never_read(container, paced):
+    """The driver would log that as an error, and it keeps only about 100."""
+    preload_source(container, OBSERVER)
+    scenario = """
+        spin, stream = kernel(1), new_stream()
+        block(stream)
+        seconds(lambda: spin.launch(stream), 20)
+        ctypes.string_at(ctypes.CDLL(None).calls).decode().split().count("cuEventElapsedTime")
+    """
+
+    assert paced(30)(scenario) == 0
+
+
 def test_each_function_that_launches_is_limited(paced):
     program = paced(25)
 
