@@ -1,6 +1,7 @@
 """Files that earlier commits wrote decode without loss, and every format version has a fixture."""
 
 import json
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,8 +15,9 @@ from vgpu_dra.tree import pod_lists
 from vgpu_dra.tree.spec_content import decode_shared_spec
 from vgpu_gpus.health import encoding
 from vgpu_monitor.policy import history, history_format
-from vgpu_nri.containers import Device, DeviceRule, Pod, VgpuContainer
+from vgpu_nri.containers import Device, DeviceRule, Pod, UnclaimedGpus, VgpuContainer
 from vgpu_nri.ledger.files import ContainerFiles
+from vgpu_nri.ledger.unclaimed import UnclaimedContainers
 from vgpu_nri.runtime import succession
 from vgpu_simulator.node.manifests import GIB, Manifest
 from vgpu_state.container_abi import Mount
@@ -105,14 +107,14 @@ def test_records_and_bindings_lose_no_field_when_they_are_encoded_again(stored: 
         assert json.loads(bindings.encode_binding(bindings.decode_binding(raw))) == json.loads(raw) | {"schema": 2}
 
 
-@pytest.mark.parametrize("commit", ["c7e05a3", "e31d6bbf", "529c84cc"])
+@pytest.mark.parametrize("commit", ["c7e05a3", "e31d6bbf", "529c84cc", "8a044630d"])
 def test_pod_list_1_has_its_pod(stored: Path, commit: str) -> None:
     (pod,) = pod_lists.PodLists(Layout(stored / commit / "etc/vgpu-manager")).read(MIXED.uid)
 
     assert (pod.namespace, pod.name, pod.uid) == ("research", "two-workers-0", POD_UID)
 
 
-@pytest.mark.parametrize("commit", ["b8e4f12", "d070a8e", "e31d6bbf", "529c84cc"])
+@pytest.mark.parametrize("commit", ["b8e4f12", "d070a8e", "e31d6bbf", "529c84cc", "8a044630d"])
 def test_record_1_has_its_share(stored: Path, commit: str) -> None:
     record = records.decode_record(_read(stored / commit, SHARE, "claim.json"))
 
@@ -123,7 +125,7 @@ def test_record_1_has_its_share(stored: Path, commit: str) -> None:
     assert (share.consumed.memory_bytes, share.consumed.cores_percent) == (8 * GIB, 50)
 
 
-@pytest.mark.parametrize("commit", ["fdcc91a", "d070a8e", "e31d6bbf", "529c84cc"])
+@pytest.mark.parametrize("commit", ["fdcc91a", "d070a8e", "e31d6bbf", "529c84cc", "8a044630d"])
 def test_record_2_has_its_policy_whole_gpu_and_mig_device(stored: Path, commit: str) -> None:
     record = records.decode_record(_read(stored / commit, MIXED, "claim.json"))
 
@@ -133,7 +135,7 @@ def test_record_2_has_its_policy_whole_gpu_and_mig_device(stored: Path, commit: 
     assert (mig.device, mig.gpu_uuid, mig.mig_uuid) == ("gpu-3-mig-19-2-1", f"{GPU}3", "MIG-5e5a3bb1-7d0c-4d58-9c1a-001900020003")
 
 
-@pytest.mark.parametrize("commit", ["c4574b2", "d070a8e", "e31d6bbf", "529c84cc"])
+@pytest.mark.parametrize("commit", ["c4574b2", "d070a8e", "e31d6bbf", "529c84cc", "8a044630d"])
 def test_record_3_has_its_eager_partition_and_compatibility_mode(stored: Path, commit: str) -> None:
     eager = records.decode_record(_read(stored / commit, EAGER, "claim.json")).eager
     limits = vgpu_config.decode_limits(_read(stored / commit, EAGER, "vgpu.config"))
@@ -150,7 +152,7 @@ def test_record_3_has_its_eager_partition_and_compatibility_mode(stored: Path, c
     [(RESIZE, SHARE, "train", {0: (12 * GIB, 60)}), (ATTACH, OPT_IN, "notebook", {7: (4 * GIB, 10)})],
     ids=["resize", "attach"],
 )
-@pytest.mark.parametrize("commit", ["22d84d3", "e31d6bbf-extensions", "529c84cc-extensions"])
+@pytest.mark.parametrize("commit", ["22d84d3", "e31d6bbf-extensions", "529c84cc-extensions", "8a044630d-extensions"])
 def test_record_4_has_its_target_whose_limits_include_it(
     stored: Path, commit: str, claim: Manifest, home: Manifest, container: str, limits: dict[int, tuple[int, int]]
 ) -> None:
@@ -164,7 +166,7 @@ def test_record_4_has_its_target_whose_limits_include_it(
     assert {index: (slot.memory_bytes, slot.cores_percent) for index, slot in slots.items() if slot.memory_bytes} == limits
 
 
-@pytest.mark.parametrize("commit", ["22d84d3", "e31d6bbf-extensions", "529c84cc-extensions"])
+@pytest.mark.parametrize("commit", ["22d84d3", "e31d6bbf-extensions", "529c84cc-extensions", "8a044630d-extensions"])
 def test_record_4_has_its_hotplug_device(stored: Path, commit: str) -> None:
     record = records.decode_record(_read(stored / commit, OPT_IN, "claim.json"))
 
@@ -181,14 +183,14 @@ def test_binding_1_has_its_container(stored: Path) -> None:
     assert (binding.grants, binding.home) == (("6eff3e3ff38cb994",), None)
 
 
-@pytest.mark.parametrize("commit", ["c4574b2", "d070a8e", "e31d6bbf", "529c84cc"])
+@pytest.mark.parametrize("commit", ["c4574b2", "d070a8e", "e31d6bbf", "529c84cc", "8a044630d"])
 def test_binding_2_names_the_claim_that_has_the_partition(stored: Path, commit: str) -> None:
     binding = bindings.decode_binding(_read(stored / commit, FURTHER, "binding.json"))
 
     assert (binding.container, binding.home) == ("both", "4f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10")
 
 
-@pytest.mark.parametrize("commit", ["fdcc91a", "d070a8e", "e31d6bbf", "529c84cc"])
+@pytest.mark.parametrize("commit", ["fdcc91a", "d070a8e", "e31d6bbf", "529c84cc", "8a044630d"])
 def test_health_1_has_its_xid_and_loses_no_field(stored: Path, commit: str) -> None:
     raw = (stored / commit / "etc/vgpu-manager/health.json").read_bytes()
 
@@ -201,7 +203,7 @@ def test_health_1_has_its_xid_and_loses_no_field(stored: Path, commit: str) -> N
     assert {key: new[key] for key in old} == old
 
 
-@pytest.mark.parametrize("commit", ["8c4f05f", "e31d6bbf-driver-limits", "529c84cc-driver-limits"])
+@pytest.mark.parametrize("commit", ["8c4f05f", "e31d6bbf-driver-limits", "529c84cc-driver-limits", "8a044630d-driver-limits"])
 def test_record_5_says_what_limits_its_shares(stored: Path, commit: str) -> None:
     both, lean = (records.decode_record(_read(stored / commit, claim, "claim.json")) for claim in (SHARE, LEAN))
 
@@ -209,7 +211,7 @@ def test_record_5_says_what_limits_its_shares(stored: Path, commit: str) -> None
     assert (lean.enforcement, lean.policy, lean.vgpus[0].consumed.memory_bytes) == ("driver", "none", 8 * GIB)
 
 
-@pytest.mark.parametrize("commit", ["f46af77", "e31d6bbf-device-setup", "529c84cc-device-setup"])
+@pytest.mark.parametrize("commit", ["f46af77", "e31d6bbf-device-setup", "529c84cc-device-setup", "8a044630d-device-setup"])
 def test_record_6_has_its_dynamic_mig_device_sharing_and_admin_access(stored: Path, commit: str) -> None:
     record = records.decode_record(_read(stored / commit, SET_UP, "claim.json"))
 
@@ -223,7 +225,7 @@ def test_record_6_has_its_dynamic_mig_device_sharing_and_admin_access(stored: Pa
     assert decode_plans((stored / commit / f"mps/{name}/plan.json").read_bytes()) == {name: daemon}
 
 
-@pytest.mark.parametrize("commit", ["ccac9aa0", "e31d6bbf-borrowing", "529c84cc-borrowing"])
+@pytest.mark.parametrize("commit", ["ccac9aa0", "e31d6bbf-borrowing", "529c84cc-borrowing", "8a044630d-borrowing"])
 def test_record_7_has_its_maximum_and_the_limits_file_its_loan(stored: Path, commit: str) -> None:
     record = records.decode_record(_read(stored / commit, BORROWER, "claim.json"))
 
@@ -231,37 +233,40 @@ def test_record_7_has_its_maximum_and_the_limits_file_its_loan(stored: Path, com
     assert (record.vgpus[0].consumed.memory_bytes, record.max_memory_bytes, slot.memory_bytes) == (8 * GIB, 12 * GIB, 12 * GIB)
 
 
-def test_record_8_has_the_settings_of_each_request(stored: Path) -> None:
-    record = records.decode_record(_read(stored / "7a0d29b15", JOINED, "claim.json"))
+@pytest.mark.parametrize("commit", ["7a0d29b15", "8a044630d-joined"])
+def test_record_8_has_the_settings_of_each_request(stored: Path, commit: str) -> None:
+    record = records.decode_record(_read(stored / commit, JOINED, "claim.json"))
 
     settings = [record.settings_of(share) for share in record.vgpus]
     assert [(own.policy, own.max_memory_bytes) for own in settings] == [("fixed", None), ("balance", 2 * GIB)]
 
 
-@pytest.mark.parametrize("commit", ["ccac9aa0", "e31d6bbf-borrowing", "529c84cc-borrowing"])
+@pytest.mark.parametrize("commit", ["ccac9aa0", "e31d6bbf-borrowing", "529c84cc-borrowing", "8a044630d-borrowing"])
 def test_reserved_memory_1_has_its_gpu(stored: Path, commit: str) -> None:
     raw = (stored / commit / "etc/vgpu-manager/reserved-memory.json").read_bytes()
 
     assert peaks.decode_peaks(raw) == {f"{GPU}0": 8 * GIB}
 
 
-@pytest.mark.parametrize("commit", ["f7a0d8df", "e31d6bbf-borrowing", "529c84cc-borrowing"])
+@pytest.mark.parametrize("commit", ["f7a0d8df", "e31d6bbf-borrowing", "529c84cc-borrowing", "8a044630d-borrowing"])
 def test_registered_processes_1_has_its_process(stored: Path, commit: str) -> None:
     raw = (stored / commit / "etc/vgpu-manager/registered-processes.json").read_bytes()
 
     assert registered.decode_processes(raw) == {TRAIN.runtime_id: [ProcessIdentity(pid=4_000_000, started_ticks=1000)]}
 
 
-def test_totals_have_the_memory_that_the_borrower_is_shown(stored: Path) -> None:
-    raw = _read(stored / "529c84cc-borrowing", BORROWER, "totals.config")
+@pytest.mark.parametrize("commit", ["529c84cc-borrowing", "8a044630d-borrowing"])
+def test_totals_have_the_memory_that_the_borrower_is_shown(stored: Path, commit: str) -> None:
+    raw = _read(stored / commit, BORROWER, "totals.config")
 
     assert totals.decode_totals(raw) == {0: 12 * GIB}
     assert totals.encode_totals({0: 12 * GIB}) == raw
 
 
 @pytest.mark.parametrize(("locked", "used_mib"), [({0, 2}, 640), ({2}, 128)], ids=["both live", "the first has exited"])
-def test_ledger_1_has_the_managed_memory_of_its_two_processes(stored: Path, locked: set[int], used_mib: int) -> None:
-    raw = (stored / "529c84cc-borrowing/container/ledger").read_bytes()
+@pytest.mark.parametrize("commit", ["529c84cc-borrowing", "8a044630d-borrowing"])
+def test_ledger_1_has_the_managed_memory_of_its_two_processes(stored: Path, commit: str, locked: set[int], used_mib: int) -> None:
+    raw = (stored / commit / "container/ledger").read_bytes()
 
     used = builtin_ledger.used_bytes_by_gpu(lambda size, start: raw[start : start + size], [0, 1], is_locked=locked.__contains__)
 
@@ -285,6 +290,9 @@ def test_every_version_of_the_ledger_has_a_fixture(stored: Path) -> None:
         ("529c84cc", "shared.vgpu", [SHARE, MIXED, HOME, FURTHER, EAGER, CGROUP_MODE]),
         ("529c84cc", "shared.gpu", [MIXED]),
         ("529c84cc-driver-limits", "shared.memory-only", [LEAN]),
+        ("8a044630d", "shared.vgpu", [SHARE, MIXED, HOME, FURTHER, EAGER, CGROUP_MODE]),
+        ("8a044630d", "shared.gpu", [MIXED]),
+        ("8a044630d-driver-limits", "shared.memory-only", [LEAN]),
     ],
 )
 def test_shared_cdi_spec_has_its_claims_and_loses_nothing(stored: Path, commit: str, name: str, claims: list[Manifest]) -> None:
@@ -295,14 +303,14 @@ def test_shared_cdi_spec_has_its_claims_and_loses_nothing(stored: Path, commit: 
     assert (list(spec.devices), spec.encode()) == ([claim.uid for claim in claims], raw)
 
 
-@pytest.mark.parametrize("commit", ["799abef", "e31d6bbf", "529c84cc"])
+@pytest.mark.parametrize("commit", ["799abef", "e31d6bbf", "529c84cc", "8a044630d"])
 def test_ratios_1_have_their_pinned_gpu(stored: Path, commit: str) -> None:
     ratios = policy.decode_ratios((stored / commit / "etc/vgpu-manager/ratios.json").read_bytes())
 
     assert (ratios.cores_percent, ratios.memory_percent, ratios.pinned) == (300, 200, ((f"{GPU}0", 100),))
 
 
-@pytest.mark.parametrize("commit", ["100a7d2", "e31d6bbf", "529c84cc"])
+@pytest.mark.parametrize("commit", ["100a7d2", "e31d6bbf", "529c84cc", "8a044630d"])
 def test_device_kinds_1_have_their_kind(stored: Path, commit: str) -> None:
     assert policy.decode_kinds((stored / commit / "etc/vgpu-manager/device-kinds.json").read_bytes()) == {"vgpu"}
 
@@ -319,7 +327,7 @@ def test_history_1_has_its_running_and_its_exited_container(stored: Path) -> Non
     ]
 
 
-@pytest.mark.parametrize("commit", ["e31d6bbf", "529c84cc"])
+@pytest.mark.parametrize("commit", ["e31d6bbf", "529c84cc", "8a044630d"])
 def test_history_of_a_release_loses_no_field(stored: Path, commit: str) -> None:
     raw = (stored / commit / "run/vgpu-manager/monitor/history.json").read_bytes()
 
@@ -330,7 +338,7 @@ def test_history_of_a_release_loses_no_field(stored: Path, commit: str) -> None:
     assert json.loads(history_format.encode_history(saved)) == json.loads(raw)
 
 
-@pytest.mark.parametrize("commit", ["d070a8e", "e31d6bbf", "529c84cc"])
+@pytest.mark.parametrize("commit", ["d070a8e", "e31d6bbf", "529c84cc", "8a044630d"])
 def test_limits_1_have_their_slots(stored: Path, commit: str) -> None:
     raw = _read(stored / commit, HOME, "vgpu.config")
 
@@ -343,7 +351,7 @@ def test_limits_1_have_their_slots(stored: Path, commit: str) -> None:
     assert vgpu_config.encode_limits(limits) == raw
 
 
-@pytest.mark.parametrize("commit", ["d070a8e", "e31d6bbf", "529c84cc"])
+@pytest.mark.parametrize("commit", ["d070a8e", "e31d6bbf", "529c84cc", "8a044630d"])
 def test_nri_plugin_reads_the_containers_of_its_predecessor(stored: Path, commit: str) -> None:
     files = ContainerFiles(stored / commit / "handover/containers")
 
@@ -364,7 +372,7 @@ def test_nri_plugin_reads_the_containers_of_its_predecessor(stored: Path, commit
     assert list(files.delivered()) == ["d" * 64]
 
 
-@pytest.mark.parametrize("commit", ["d070a8e", "e31d6bbf", "529c84cc"])
+@pytest.mark.parametrize("commit", ["d070a8e", "e31d6bbf", "529c84cc", "8a044630d"])
 def test_nri_plugin_resumes_the_session_of_its_predecessor_and_can_hand_it_back(stored: Path, commit: str) -> None:
     raw = (stored / commit / "handover/session").read_bytes()
 
@@ -375,11 +383,24 @@ def test_nri_plugin_resumes_the_session_of_its_predecessor_and_can_hand_it_back(
     assert succession._encode(session) == raw
 
 
-@pytest.mark.parametrize("commit", ["d070a8e", "e31d6bbf", "529c84cc"])
+@pytest.mark.parametrize("commit", ["d070a8e", "e31d6bbf", "529c84cc", "8a044630d"])
 def test_mps_plans_have_their_limits(stored: Path, commit: str) -> None:
     plans = decode_plans((stored / commit / "handover/mps-plans").read_bytes())
 
     assert plans == {"nvidia.com/gpu": DaemonPlan(gpus=(f"{GPU}0",), memory_mib=(20389,), thread_percent=25)}
+
+
+def test_nri_plugin_reads_the_unclaimed_containers_of_its_predecessor(stored: Path, tmp_path: Path) -> None:
+    folder = shutil.copytree(stored / "8a044630d-joined/handover/containers", tmp_path / "containers")
+    unclaimed = UnclaimedContainers(ContainerFiles(folder).unclaimed)
+
+    unclaimed.restore()
+
+    pod = Pod(uid="0b7e4a1c-2f63-4d0e-9b5a-000000000000", namespace="team-a", name="train-0", runtime_handler="nvidia")
+    assert unclaimed.due(0) == [
+        UnclaimedGpus(runtime_id="e" * 64, pod=pod, container="late", devices="all", is_too_late=True),
+        UnclaimedGpus(runtime_id="f" * 64, pod=pod, container="exporter", devices="0,1", only_monitors=True),
+    ]
 
 
 def test_missing_commit_is_reported_with_the_command_that_fetches_it(tmp_path: Path) -> None:

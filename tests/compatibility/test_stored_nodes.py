@@ -60,6 +60,12 @@ NODES = {
     "529c84cc-driver-limits": ([LEAN, SHARE], [SERVE, TRAIN], []),
     "529c84cc-extensions": ([SHARE, RESIZE, OPT_IN, ATTACH], [TRAIN, NOTEBOOK], []),
     "7a0d29b15": ([JOINED], [TRAIN, SIDECAR], []),
+    "8a044630d": ([SHARE, MIXED, HOME, FURTHER, EAGER, CGROUP_MODE], [TRAIN, SERVE, BOTH, WARM], ["2"]),
+    "8a044630d-borrowing": ([BORROWER], [TRAIN], []),
+    "8a044630d-device-setup": ([SHARE, SET_UP], [TRAIN], []),
+    "8a044630d-driver-limits": ([LEAN, SHARE], [SERVE, TRAIN], []),
+    "8a044630d-extensions": ([SHARE, RESIZE, OPT_IN, ATTACH], [TRAIN, NOTEBOOK], []),
+    "8a044630d-joined": ([JOINED], [TRAIN, SIDECAR], []),
 }
 
 

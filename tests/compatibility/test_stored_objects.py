@@ -29,7 +29,11 @@ from vgpu_webhook.budgets.policy.room import ChargedClaim, Reservation
 from vgpu_webhook.budgets.reservations import Reservations
 
 _NEW_YEAR = datetime(2026, 1, 1, tzinfo=UTC)
-_OVERRUN_PODS = {"e31d6bbf": "8beaab83-37d4-4367-9657-301b7c583480", "529c84cc": "4aca6eea-f899-4de6-9a78-e0459fd28c1c"}
+_OVERRUN_PODS = {
+    "e31d6bbf": "8beaab83-37d4-4367-9657-301b7c583480",
+    "529c84cc": "4aca6eea-f899-4de6-9a78-e0459fd28c1c",
+    "8a044630d": "3beb8b7f-05bc-4264-9272-3ea8364df6aa",
+}
 
 
 @pytest.fixture(params=sorted(STORED.glob("objects/*.json")), ids=lambda file: file.stem)
@@ -116,9 +120,10 @@ def test_usage_of_a_borrower_loses_no_field(stored):
     assert json.loads(encode_data([reading], time_s=time_s)) == stored["claim usage"]
 
 
-async def test_slice_with_held_back_memory_lets_a_claim_for_that_memory_wait(bench):
+@pytest.mark.parametrize("commit", ["529c84cc", "8a044630d"])
+async def test_slice_with_held_back_memory_lets_a_claim_for_that_memory_wait(bench, commit):
     """The card has 8 GiB, of which 6 are held back."""
-    (document,) = json.loads((STORED / "objects/529c84cc.json").read_text())["slices with held-back memory"]
+    (document,) = json.loads((STORED / f"objects/{commit}.json").read_text())["slices with held-back memory"]
     bench.server.put("resourceslices", document | {"metadata": {"name": "desktop"}})
     await bench.start_view()
 

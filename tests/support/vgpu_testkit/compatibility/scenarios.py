@@ -100,6 +100,20 @@ session = Session.resumed(
 plan = DaemonPlan(gpus=("GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000000",), memory_mib=(20389,), thread_percent=25)
 (folder / "mps-plans").write_bytes(encode_plans({"nvidia.com/gpu": plan}))
 """
+_UNCLAIMED = """
+import sys
+from pathlib import Path
+from vgpu_nri.containers import Pod, UnclaimedGpus
+from vgpu_nri.ledger.files import ContainerFiles
+from vgpu_nri.ledger.unclaimed import UnclaimedContainers
+
+folder = Path(sys.argv[1])
+folder.mkdir(parents=True, exist_ok=True)
+pod = Pod(uid="0b7e4a1c-2f63-4d0e-9b5a-000000000000", namespace="team-a", name="train-0", runtime_handler="nvidia")
+late = UnclaimedGpus(runtime_id="e" * 64, pod=pod, container="late", devices="all", is_too_late=True)
+exporter = UnclaimedGpus(runtime_id="f" * 64, pod=pod, container="exporter", devices="0,1", only_monitors=True)
+UnclaimedContainers(ContainerFiles(folder).unclaimed).add([late, exporter])
+"""
 # dra-plugin writes these files only with an API server.
 _RATIOS = """
 import sys
@@ -286,6 +300,10 @@ async def _handover(bench: DraBench) -> None:
     await _python(bench, "-c", _HANDOVER, str(bench.node.root / "handover"))
 
 
+async def _unclaimed(bench: DraBench) -> None:
+    await _python(bench, "-c", _UNCLAIMED, str(bench.node.root / "handover/containers"))
+
+
 async def _ratios(bench: DraBench) -> None:
     await _python(bench, "-c", _RATIOS, str(bench.node.manager_dir / "ratios.json"))
 
@@ -315,6 +333,7 @@ SCENARIOS = {
     "xid": _xid,
     "history": _history,
     "handover": _handover,
+    "unclaimed": _unclaimed,
     "ratios": _ratios,
     "kinds": _kinds,
 }
