@@ -11,7 +11,6 @@ from vgpu_simulator.cluster import cgroups
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit import manual
-from vgpu_testkit.cluster.library_image import write_library_image
 from vgpu_testkit.cluster.one_node import installed
 from vgpu_testkit.cluster.one_node.node import OneNode
 from vgpu_testkit.cluster.pods import PODS
@@ -58,15 +57,11 @@ class IdleNode:
         """Installs as docs/operate/one-node.md does."""
         node, install = self._node, manual.step_with(installed.PAGE, "helm upgrade --install")
         node.ctr("images", "import", "--label=io.cri-containerd.pinned=pinned", images)
-        write_library_image(node.checkout / "library.tar")  # for a chart before 0.11.0
-        node.preload(node.checkout / "library.tar")
         helm("package", chart, "--destination", node.checkout / "dist", major=3)
         node.paste(manual.step_with(installed.PAGE, "RuntimeClass"))
         # dra-plugin's first entries are those of the simulated node.
         values = ",".join([*self._mock_values("draPlugin", first=1), *self._mock_values("monitor", first=0)])
         script = install.script.replace("--wait", f"--wait --set-string '{values}'")
-        if "borrowing:" not in (chart / "values.yaml").read_text():  # a chart before 0.9.0 rejects the value
-            script = script.replace(",components.borrowing=true", "")
         node.paste(replace(install, script=script))
         self._limits = {"manager.nvidia.com/memory": "1536Mi"}
 

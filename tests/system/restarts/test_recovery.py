@@ -49,7 +49,7 @@ def one_digit_changed(file: Path) -> None:
 
 
 def a_later_version(file: Path) -> None:
-    file.write_bytes(file.read_bytes().replace(b'"min_reader": 7', b'"min_reader": 99'))
+    file.write_bytes(file.read_bytes().replace(b'"min_reader": 8', b'"min_reader": 99'))
 
 
 def of_another_claim(file: Path) -> None:

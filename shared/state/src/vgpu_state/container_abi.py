@@ -21,11 +21,11 @@ REAL_DRIVER: Final = "/usr/lib64/real-libcuda.so.1"
 PRELOAD_LIST: Final = "/etc/ld.so.preload"
 NIX_PRELOAD_LIST: Final = "/etc/ld-nix.so.preload"  # Nix's glibc reads this one instead
 LOGIN_PROFILE: Final = "/etc/profile.d/vgpu-manager.sh"
-# The built-in library creates its ledger in a tmpfs that no program takes for temporary files. It is beside the manager
-# directory and has no template, because after a rollback 0.11.0 rejects other mounts in that directory or from the node's.
+# The built-in library creates its ledger in a tmpfs that no program takes for temporary files.
 LEDGER_DIR: Final = "/etc/vgpu-ledger"
 LEDGER: Final = f"{LEDGER_DIR}/ledger"
-# The ledger of 0.11.0's library. Either release's library may start in a container that the other release has created.
+# The ledger of a container that has run since 0.11.0. A new container still gets the file, because 0.12.0 rejects one without it
+# after a rollback.
 FORMER_LEDGER: Final = "/tmp/.vgpu_lock/vgpu_0.lock"
 MAX_DEVICES: Final = 16
 # The files that the external library keeps for the processes of a container, by directory: a lock for each GPU, a memory

@@ -164,7 +164,7 @@ def test_random_bytes_are_no_record_and_no_binding(content: bytes) -> None:
 def test_record_of_a_later_form_is_the_file_that_states_it(record: ClaimRecord, file: str) -> None:
     stated = (FORMS / file).read_bytes()
 
-    assert json.loads(records.encode_record(record)) == json.loads(stated) | {"schema": 8, "min_reader": 7}
+    assert json.loads(records.encode_record(record)) == json.loads(stated) | {"schema": 8, "min_reader": 8}
     assert records.decode_record(stated) == record
 
 
@@ -179,12 +179,10 @@ def test_eager_record_without_its_partitions_is_rejected() -> None:
 
 
 @given(record=RECORDS, binding=BINDINGS)
-def test_every_record_is_written_as_version_8_for_reader_7_and_every_binding_as_version_2(
-    record: ClaimRecord, binding: Binding
-) -> None:
+def test_every_record_is_written_as_version_8_and_every_binding_as_version_2(record: ClaimRecord, binding: Binding) -> None:
     envelope = json.loads(records.encode_record(record))
 
-    assert (envelope["schema"], envelope["min_reader"]) == (8, 7)
+    assert (envelope["schema"], envelope["min_reader"]) == (8, 8)
     assert json.loads(bindings.encode_binding(binding))["schema"] == 2
 
 

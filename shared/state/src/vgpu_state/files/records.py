@@ -40,8 +40,6 @@ from vgpu_state.objects.extensions import Extension, ExtensionState, Target
 from vgpu_state.objects.sharing import ClaimSharing, decode_sharing, encode_sharing
 
 READER = 8  # the version that is written, and the newest that is read
-# Version 7 gives a share its claim's settings instead of its own. After a rollback, that harms less than a quarantine.
-_MIN_READER = 7
 _HOTPLUG = "hotplug"
 MAX_BYTES = 1 << 20  # far more than a record needs: a claim has at most 32 results of some 600 bytes
 
@@ -72,7 +70,7 @@ def encode_record(record: ClaimRecord) -> bytes:
     if record.is_stale:
         payload["stale"] = True
     payload |= _encode_limits(record)
-    envelope = {"schema": READER, "min_reader": _MIN_READER, "sha256": _checksum(payload), "payload": payload}
+    envelope = {"schema": READER, "min_reader": READER, "sha256": _checksum(payload), "payload": payload}
     return json.dumps(envelope, indent=2, sort_keys=True).encode()
 
 

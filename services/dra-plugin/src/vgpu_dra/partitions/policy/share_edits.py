@@ -69,7 +69,7 @@ def repeated_mounts(record: ClaimRecord, settings: NodeSettings) -> tuple[Mount,
 def surplus_mounts(granted: Sequence[GrantedShares], *, settings: NodeSettings) -> tuple[Mount, ...]:
     """Returns the mounts that a container with the built-in library may have or lack.
 
-    It has the external library's from a CDI device that is not rewritten yet. It lacks the ledger's if 0.11.0 has created it.
+    It has the external library's from a CDI device that is not rewritten yet. It lacks the ledger's if it has run since 0.11.0.
     """
     if settings.library is Library.EXTERNAL:
         return ()
