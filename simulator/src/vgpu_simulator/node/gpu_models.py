@@ -147,6 +147,7 @@ _GPU = {
     "nvlinks": _list(_text('"switch"', "switch"), most=36),
     **dict.fromkeys(("architecture", "brand", "pci_device_id", "pci_subsystem_id", "reserved_mib"), _integer()),
     **dict.fromkeys(("temperature_c", "power_mw", "supported_events"), _integer()),
+    **dict.fromkeys(("context_mib", "unlisted_init_mib", "unlisted_context_mib"), _integer(0, 4096)),
     **dict.fromkeys(("memory_mib", "numa_node", "fabric_clique", "ecc_corrected", "ecc_uncorrected"), _or_null(_integer())),
     **dict.fromkeys(("recovery_action", "remaps_pending", "retirements_pending"), _or_null(_integer())),
 }

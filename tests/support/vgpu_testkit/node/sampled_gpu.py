@@ -38,7 +38,9 @@ def set_load(node: Node, *percents: int, **settings: int) -> None:
 
 def run_in_virtual_time(node: Node, native: Path, scenario: str) -> Any:
     """Returns the value that the scenario passes to `tell`. It has `gpu`, `wait`, `read_samples` and `read_processes`."""
-    command = ["env", f"LD_PRELOAD={native}/libvirtual_time.so", f"VIRTUAL_EPOCH_S={EPOCH_S}", sys.executable, "-c"]
+    # NVML is instant here, because the time of each call would shift the polls against the samples.
+    clock = [f"LD_PRELOAD={native}/libvirtual_time.so", f"VIRTUAL_EPOCH_S={EPOCH_S}", "VGPU_MOCK_NVML_SLOWDOWN=0"]
+    command = ["env", *clock, sys.executable, "-c"]
     return json.loads(subprocess.check_output([*command, _PRELUDE + textwrap.dedent(scenario), node.nvml_library]))
 
 

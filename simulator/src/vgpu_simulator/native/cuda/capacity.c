@@ -74,7 +74,8 @@ static CUresult hold(struct device *device, uint64_t mib)
     uint64_t unlisted_mib = is_listed ? 0 : mib;
     if (!ledger_hold(device->gpu->minor, device->mig, mib - unlisted_mib))
         return CUDA_ERROR_OPERATING_SYSTEM;
-    if (unlisted_mib != device->unlisted_mib)
+    unlisted_mib += device->gpu->unlisted_init_mib + device->context_count * device->gpu->unlisted_context_mib;
+    if (unlisted_mib != 0 || device->unlisted_mib != 0)
         ledger_hold_unlisted(device->gpu->minor, unlisted_mib);
     device->unlisted_mib = unlisted_mib;
     device->held_mib = mib;

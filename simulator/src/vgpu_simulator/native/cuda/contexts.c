@@ -1,11 +1,12 @@
-/* Contexts, and each thread's stack of current ones. A context takes 300 MiB, or $VGPU_MOCK_CONTEXT_MIB. */
+/* Contexts, and each thread's stack of current ones. A context takes its GPU's "context_mib", or $VGPU_MOCK_CONTEXT_MIB unless
+ * that is empty. */
 #include "driver.h"
 #include "ledger.h"
 
 #include <pthread.h>
 #include <stdlib.h>
 
-enum { CONTEXT_MIB = 300, STACK_DEPTH = 32 };
+enum { STACK_DEPTH = 32 };
 
 struct stack {
     unsigned depth;
@@ -74,10 +75,10 @@ static bool is_available(const struct device *device)
 static CUresult retain(CUcontext context)
 {
     static unsigned long long last_id;
-    const char *chosen = getenv("VGPU_MOCK_CONTEXT_MIB");
+    const char *chosen = getenv("VGPU_MOCK_CONTEXT_MIB") ?: "";
     if (context->users == 0) {
         REQUIRE(is_available(context->device) ? CUDA_SUCCESS : CUDA_ERROR_DEVICE_UNAVAILABLE);
-        context->bytes = (chosen == NULL ? CONTEXT_MIB : strtoull(chosen, NULL, 10)) << 20;
+        context->bytes = (chosen[0] == '\0' ? context->device->gpu->context_mib : strtoull(chosen, NULL, 10)) << 20;
         context->extra_heap_bytes = context->extra_stacks_bytes = 0;
         context->stack_bytes = context->stack_limit = DEFAULT_STACK_BYTES;
         context->heap_limit = DEFAULT_HEAP_BYTES;

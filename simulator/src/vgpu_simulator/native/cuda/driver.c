@@ -128,6 +128,9 @@ static CUresult initialize(void)
     if (is_in_container && !container_may_open("/dev/nvidia-uvm"))
         return CUDA_ERROR_UNKNOWN;
     REQUIRE(devices_find(state));
+    for (CUdevice ordinal = 0; device_at(ordinal) != NULL; ordinal++)
+        if (device_at(ordinal)->gpu->unlisted_init_mib > 0)
+            memory_publish(device_at(ordinal));
     initialized_in = getpid();
     return CUDA_SUCCESS;
 }

@@ -119,7 +119,7 @@ uint64_t whole_pages(uint64_t bytes);
 uint64_t device_bytes(const struct device *device);
 CUresult memory_take(struct device *device, uint64_t bytes);
 void memory_return(struct device *device, uint64_t bytes);
-void memory_publish(struct device *device); /* after its number of contexts has changed */
+void memory_publish(struct device *device); /* after cuInit, and after its number of contexts has changed */
 
 /* contexts.c */
 CUcontext current_context(void);

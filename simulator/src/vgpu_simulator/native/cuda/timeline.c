@@ -1,8 +1,8 @@
 /* Nothing runs in the background: each call first simulates the time since the last one, from one change to the next.
  *
  * A GPU runs one process at a time, and preempts it after a time slice if another has work. Events are stamped by the
- * clock, so they include the slices of others. Source: NVIDIA's MPS guide, "Architecture". The length of a slice is assumed.
- * It is no whole number of milliseconds, because nothing here has jitter, and kernels of 1 ms would then never be interrupted.
+ * clock, so they include the slices of others. Source: NVIDIA's MPS guide, "Architecture". The length of a slice was
+ * measured on an H200 with driver 580.178.04.
  */
 #include "timeline.h"
 
@@ -15,7 +15,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { MAX_QUEUES = 256, SLICE_NS = 2048000 };
+enum { MAX_QUEUES = 256, SLICE_NS = 2090000 };
 
 #define ADVANCE() __attribute__((cleanup(unlock), unused)) int locked_ = lock_and_advance()
 #define EACH_CLIENT(name) (struct client *name = timeline->clients; name < timeline->clients + timeline->client_count; name++)

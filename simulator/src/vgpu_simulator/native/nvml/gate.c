@@ -261,7 +261,9 @@ nvmlReturn_t gate_mig(const char *function, const struct selector *selector, str
 nvmlReturn_t gate_device(const char *function, nvmlDevice_t device, const void *result, struct gpu *gpu)
 {
     struct selector selector = {.by = BY_HANDLE, .handle = device};
+    uint64_t end_ns = calls_end_ns(function);
     nvmlReturn_t status = gate_gpu(function, &selector, gpu);
+    calls_finish(end_ns);
     return status == NVML_SUCCESS && result == NULL ? NVML_ERROR_INVALID_ARGUMENT : status;
 }
 

@@ -29,7 +29,7 @@ nvmlReturn_t gate_gpu(const char *function, const struct selector *selector, str
 /* gate_gpu that also copies the MIG device, or the first of the GPU instance, that was named; an empty UUID when it was the GPU. */
 nvmlReturn_t gate_mig(const char *function, const struct selector *selector, struct gpu *gpu, struct mig_device *mig);
 
-/* gate_gpu for a handle, and the check that the caller's result pointer is there. */
+/* gate_gpu for a handle, and the check that the caller's result pointer is there. It takes the time of the real call. */
 nvmlReturn_t gate_device(const char *function, nvmlDevice_t device, const void *result, struct gpu *gpu);
 
 /* The handle of a GPU or MIG device: one per UUID for the life of the process, so it stays valid when the file changes. */

@@ -3,6 +3,7 @@
 
 #include "../cuda/cgroup.h"
 #include "../cuda/ledger.h"
+#include "calls.h"
 #include "privileges.h"
 #include "state_mig.h"
 
@@ -12,6 +13,7 @@
 /* Memory and processes are told of a GPU and of a MIG device. */
 static nvmlReturn_t gate_either(const char *function, nvmlDevice_t device, const void *result, struct gpu *gpu, struct mig_device *mig)
 {
+    uint64_t end_ns = calls_end_ns(function);
     nvmlReturn_t status = gate_mig(function, &(struct selector){.by = BY_EITHER_HANDLE, .handle = device}, gpu, mig);
     if (status == NVML_SUCCESS && mig->uuid[0] == '\0' && in_mig_mode(gpu) && !may_monitor())
         return NVML_ERROR_NO_PERMISSION;
@@ -19,6 +21,7 @@ static nvmlReturn_t gate_either(const char *function, nvmlDevice_t device, const
         ledger_add_to(gpu);
         ledger_add_managed_to(gpu);
     }
+    calls_finish(end_ns);
     return status == NVML_SUCCESS && result == NULL ? NVML_ERROR_INVALID_ARGUMENT : status;
 }
 
@@ -37,6 +40,8 @@ static nvmlMemory_v2_t memory_of(const struct gpu *gpu, const struct mig_device 
         for (unsigned i = 0; i < gpu->process_count; i++)
             memory.used += is_on(&gpu->processes[i], mig) ? gpu->processes[i].used_gpu_memory : 0;
     }
+    if (memory.used > memory.total - memory.reserved) /* a GPU's unlisted memory is taken without a check */
+        memory.used = memory.total - memory.reserved;
     memory.free = memory.total - memory.reserved - memory.used;
     return memory;
 }

@@ -81,6 +81,9 @@ static bool read_gpu(const struct json *node, const struct state *state, struct 
         {"architecture", UINT, true, AT(architecture), 0},
         {"used_mib", UINT, false, AT(used_mib), 0},         /* 0 */
         {"reserved_mib", UINT, false, AT(reserved_mib), 0}, /* 0 */
+        {"context_mib", UINT, false, AT(context_mib), 0},   /* 300 */
+        {"unlisted_init_mib", UINT, false, AT(unlisted_init_mib), 0},       /* 0 */
+        {"unlisted_context_mib", UINT, false, AT(unlisted_context_mib), 0}, /* 0 */
         {"brand", UINT, false, AT(brand), 0},               /* 14, NVML_BRAND_NVIDIA */
         {"serial", TEXT, false, AT(serial), 0},             /* not supported */
         {"pci_device_id", UINT, false, AT(pci_device_id), 0},
@@ -99,7 +102,7 @@ static bool read_gpu(const struct json *node, const struct state *state, struct 
         {"retirements_pending", NULLABLE, false, AT(retirements_pending), AT(has_page_retirement)},  /* null, not supported */
         {"gpu_percent", UINT, false, AT(gpu_percent), 0},
         {"memory_percent", UINT, false, AT(memory_percent), 0},
-        {"sample_period_ms", UINT, false, AT(sample_period_ms), 0}, /* 200, as on an RTX 3090 */
+        {"sample_period_ms", UINT, false, AT(sample_period_ms), 0}, /* 200, as on an RTX 3090 and an H200 */
         {"sample_seed", UINT, false, AT(sample_seed), 0},           /* 0 */
         {"temperature_c", UINT, false, AT(temperature_c), 0},
         {"power_mw", UINT, false, AT(power_mw), 0},
@@ -109,6 +112,7 @@ static bool read_gpu(const struct json *node, const struct state *state, struct 
 #undef AT
     static const char *const elsewhere[] = {"processes", "mig_devices", "empty_instances", "ancestors", "nvlinks", NULL};
     gpu->brand = 14;
+    gpu->context_mib = 300;
     gpu->sample_period_ms = 200;
     gpu->max_mig_devices = 7;
     gpu->supported_events = 0x1 | 0x2 | 0x4 | 0x8 | 0x10 | 0x100;
