@@ -33,6 +33,10 @@ _log = structlog.get_logger()
 # Given an unknown option, the program acts as a client of a running daemon. Source: drivers 535 and 550.
 _NO_DAEMON = "Cannot find MPS control daemon process"
 _FAILURE_THRESHOLD = 3
+_HAS_SERVER = (
+    "it does not respond, but a restart would terminate the programs that use it; if it does not recover, stop those programs "
+    "and delete this pod"
+)
 _MAX_LOG_BYTES = 1 << 20  # each health check adds about 300 bytes, and the root is usually in memory
 
 
@@ -51,6 +55,7 @@ class ControlDaemon:
         self._processes = DaemonProcesses(self._logs)
         self._consecutive_failures = 0
         self._label_fault = Fault()
+        self._hang_fault = Fault()
 
     @property
     def gpus(self) -> tuple[GpuUuid, ...]:
@@ -119,7 +124,7 @@ class ControlDaemon:
         remove_file(self._record)
 
     def kill_if_unresponsive(self) -> None:
-        """Checks that the daemon answers, and kills it after the third consecutive failure."""
+        """Checks that the daemon answers, and kills it after the third consecutive failure, unless it has a server."""
         self._check(lambda: self._send(PROBE_COMMAND))
 
     def restore_limits(self, plan: DaemonPlan) -> None:
@@ -143,17 +148,29 @@ class ControlDaemon:
         return (pid := find_daemon(self.pipes)) is not None and self._processes.includes(pid)
 
     def _send(self, *commands: str, later_s: float = 0.0) -> list[str]:
-        """Sends commands and returns the response. Kills the daemon after three consecutive failures, so that nothing hangs."""
+        """Sends commands and returns the response. Gives the daemon up after three consecutive failures."""
         try:
             answers = self._program.ask(self.pipes, *commands, later_s=later_s, is_daemon=self._processes.includes)
         except NotReady:
             self._consecutive_failures += 1
             if self._consecutive_failures >= _FAILURE_THRESHOLD:
-                remove_file(self._marker)
-                self._kill()
+                self._give_up()
             raise
         self._consecutive_failures = 0
+        self._hang_fault.end()
         return answers
+
+    def _give_up(self) -> None:
+        """Keeps new pods away, and kills the daemon unless it has a server.
+
+        A server may have clients, which do not need the daemon until they exit. Only the daemon could list them.
+        """
+        remove_file(self._marker)
+        daemon_pid = find_daemon(self.pipes)
+        if all(pid == daemon_pid for pid in self._processes.find()):
+            self._kill()
+        elif self._hang_fault.begins(_HAS_SERVER):
+            _log.error("MPS daemon not restarted", resource=self.resource, reason=_HAS_SERVER)
 
     def _clear(self) -> None:
         """Removes the processes and files of an earlier daemon. That daemon still runs if a client has deleted its lock."""

@@ -180,7 +180,7 @@ def test_unrecorded_daemon_is_replaced(mps: MpsNode) -> None:
     assert mps.pid() not in (first, None)
 
 
-def test_a_daemon_that_hangs_is_killed_after_three_questions(mps: MpsNode) -> None:
+def test_a_daemon_that_hangs_without_a_server_is_killed_after_three_questions(mps: MpsNode) -> None:
     mps.daemon().ensure(plan(0))
     daemon = replace(mps, program=ControlProgram(mps.node.driver_root, answer_s=0.1)).daemon()
     pid = mps.pid()
@@ -193,6 +193,23 @@ def test_a_daemon_that_hangs_is_killed_after_three_questions(mps: MpsNode) -> No
     daemon.kill_if_unresponsive()
 
     assert (mps.pid(), mps.has_marker()) == (None, False)
+
+
+def test_a_daemon_that_hangs_keeps_its_clients_and_gets_new_pods_when_it_responds_again(mps: MpsNode) -> None:
+    mps.daemon().ensure(plan(0))
+    daemon = replace(mps, program=ControlProgram(mps.node.driver_root, answer_s=0.1)).daemon()
+    with mps.client():
+        (server,), pid = mps.ask("get_server_list"), mps.pid()
+        assert pid
+        os.kill(pid, signal.SIGSTOP)
+
+        for _ in range(4):
+            daemon.kill_if_unresponsive()
+        assert (mps.pid(), is_running(int(server)), mps.has_marker()) == (pid, True, False)
+
+        os.kill(pid, signal.SIGCONT)
+        mps.daemon().ensure(plan(0))
+        assert (mps.pid(), mps.ask("get_server_list"), mps.has_marker()) == (pid, [server], True)
 
 
 def test_a_daemon_that_cannot_be_killed_gets_no_new_pods(mps: MpsNode, monkeypatch: pytest.MonkeyPatch) -> None:
