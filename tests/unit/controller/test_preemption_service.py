@@ -132,6 +132,28 @@ async def test_lagging_watches_make_the_job_delete_no_victim_and_no_rule_twice(v
         assert (server.rules(), server.requests.count("delete devicetaintrules")) == ([], 2)
 
 
+@pytest.mark.parametrize("change", ["deleted", "terminating", "replaced", "bound"])
+async def test_silent_watch_makes_the_job_delete_no_victim_for_a_pod_that_waits_no_more(change, virtual_time):
+    server = _server(rules_version=None)
+    server.failures["delete pods"] = 503
+    async with _job(server, virtual_time):
+        server.break_watches()
+        pod = server.get("pods", "new", "default")
+        if change == "bound":
+            server.put("pods", {**pod, "spec": {**pod["spec"], "nodeName": "b"}})
+        elif change == "terminating":
+            server.put("pods", {**pod, "metadata": {**pod["metadata"], "deletionTimestamp": "2027-01-15T09:00:00Z"}})
+        else:
+            server.finish("new")
+        if change == "replaced":
+            server.put("pods", {**pod, "metadata": {**pod["metadata"], "uid": "other"}, "spec": {**pod["spec"], "priority": 0}})
+        server.failures.clear()
+
+        await virtual_time.advance(5)
+
+        assert (set(server.terminating()) - {"new"}, server.taints("a")) == (set(), [])
+
+
 async def test_replacement_that_takes_the_room_at_once_is_not_deleted_in_the_same_attempt(monkeypatch, virtual_time):
     world = World("a")
     world.run("old", "a", terminationGracePeriodSeconds=0)

@@ -249,6 +249,9 @@ class _ActiveJob:
 
     async def _preempt(self, step: Preempt) -> None:
         """Deletes all victims or, if one is denied, none. Events name no pod, because it may belong to another tenant."""
+        if not await writes.is_waiting(self._api, step.pod):  # A watch that has died is silent, and does not show that.
+            await _wait_for_cache(self._pods, lambda: step.pod.uid not in self._inventory.waiting)
+            return
         if step.node not in self._inventory.holds:
             await writes.check_handover(self._api, step.pod, step.node)
         if not all([await self._is_deletable(victim) for victim in step.victims]):

@@ -56,6 +56,16 @@ async def release_rule(api: KubeApi, path: str, rule: HoldRule) -> None:
         await api.request("DELETE", f"{path}/{rule.name}")
 
 
+async def is_waiting(api: KubeApi, pod: Pod) -> bool:
+    """Returns whether the pod still exists, and is neither bound to a node nor being deleted."""
+    try:
+        stored = await api.request("GET", _path(pod))
+    except ApiNotFound:
+        return False
+    metadata = stored["metadata"]
+    return metadata["uid"] == pod.uid and "deletionTimestamp" not in metadata and not stored["spec"].get("nodeName")
+
+
 async def check_handover(api: KubeApi, pod: Pod, node: str) -> None:
     """Raises ApiRejected if the API server would deny the pod's toleration or the node's taint."""
     value, dry_run = secrets.token_hex(8), {"dryRun": "All"}
