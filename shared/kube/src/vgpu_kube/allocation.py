@@ -134,6 +134,11 @@ def reserved_pods(doc: Mapping[str, Any]) -> tuple[PodRef, ...]:
     return tuple(pods.values())
 
 
+def may_be_reserved_for(doc: Mapping[str, Any], pod: PodRef) -> bool:
+    """Whether the claim is reserved for the pod, or for a PodGroup, which may include it."""
+    return any(consumer["uid"] == pod.uid or consumer["resource"] != "pods" for consumer in fields.reserved_for(doc))
+
+
 def _annotated(allocation: Allocation, annotations: Mapping[str, Any]) -> Allocation:
     metadata = JsonObject(doc={"annotations": annotations})
     policy, remarks = read_policy(metadata)

@@ -300,6 +300,19 @@ async def test_companion_stays_while_its_target_waits_for_a_restart(grown: Scene
     assert not grown.marker.exists()
 
 
+async def test_companion_stays_while_a_pod_group_reserves_the_claim_of_its_target(grown: Scene, tmp_path: Path) -> None:
+    group = {"apiGroup": "scheduling.k8s.io", "resource": "podgroups", "name": "workers", "uid": values.OTHER_POD.uid}
+    claim = OWN.document()
+    claim["status"]["reservedFor"] = [group]
+    (tmp_path / "claim.json").write_text(json.dumps(claim))
+    source = DirectorySource(ManifestClaims(tmp_path))
+    grown.node.end_container(RUNTIME_ID, POD)
+
+    await OrphanedExtensions(source, grown.node.claims.extensions, grown.node.ledger, Workers()).poll()
+
+    assert grown.marker.exists()
+
+
 @pytest.mark.parametrize(
     ("claim", "reason"),
     [

@@ -13,7 +13,7 @@ from vgpu_daemon.workers import Workers
 from vgpu_dra.claims.extensions import Extensions
 from vgpu_dra.claims.lookup import ClaimSource
 from vgpu_dra.tree.ledger import Ledger
-from vgpu_kube.allocation import reserved_pods
+from vgpu_kube.allocation import may_be_reserved_for
 from vgpu_state.errors import VgpuError
 from vgpu_state.ids import ClaimUid
 from vgpu_state.objects.extensions import Extension
@@ -57,7 +57,7 @@ class OrphanedExtensions:
         home = self._ledger.records.get(extension.home)
         if home is None or await self._workers.run(partial(self._extensions.has_live_target, extension)):
             return False
-        return extension.target.pod not in reserved_pods(await self._source.fetch(home.claim))
+        return not may_be_reserved_for(await self._source.fetch(home.claim), extension.target.pod)
 
     def _orphan(self, uid: ClaimUid) -> None:
         with self._extensions.locked(uid):
