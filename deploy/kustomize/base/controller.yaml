@@ -23,7 +23,7 @@ spec:
       enableServiceLinks: false
       priorityClassName: system-cluster-critical
       nodeSelector: {kubernetes.io/os: linux}
-      # GPU nodes come and go, so it prefers the others.
+      # GPU nodes come and go, so it prefers the others. Further replicas stand by, and spread as those of the webhook do.
       affinity:
         nodeAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -31,10 +31,25 @@ spec:
               preference:
                 matchExpressions:
                   - {key: manager.nvidia.com/vgpu, operator: DoesNotExist}
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: *selector
+                matchLabelKeys: [pod-template-hash]
       tolerations:
         - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
         - {key: CriticalAddonsOnly, operator: Exists}
         - {key: status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption, operator: Exists}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: *selector
+          matchLabelKeys: [pod-template-hash]
       securityContext:
         runAsNonRoot: true
         runAsUser: 61873

@@ -113,6 +113,38 @@ is set.
 {{- end }}
 
 {{/*
+(component, affinity): the fields that keep a Deployment's replicas on different nodes. The user's affinity replaces ours.
+deploy/kustomize/components/webhook/deployment.yaml explains them.
+*/}}
+{{- define "vgpu.replicaPlacement" -}}
+{{- $selector := dict "matchLabels" (dict "app.kubernetes.io/name" "vgpu-manager" "app.kubernetes.io/component" (first .)) -}}
+affinity:
+  {{- with last . }}
+  {{- toYaml . | nindent 2 }}
+  {{- else }}
+  nodeAffinity:
+    preferredDuringSchedulingIgnoredDuringExecution:
+      - weight: 100
+        preference:
+          matchExpressions:
+            - {key: manager.nvidia.com/vgpu, operator: DoesNotExist}
+  podAntiAffinity:
+    preferredDuringSchedulingIgnoredDuringExecution:
+      - weight: 100
+        podAffinityTerm:
+          topologyKey: kubernetes.io/hostname
+          labelSelector: {{ toJson $selector }}
+          matchLabelKeys: [pod-template-hash]
+  {{- end }}
+topologySpreadConstraints:
+  - maxSkew: 1
+    topologyKey: kubernetes.io/hostname
+    whenUnsatisfiable: ScheduleAnyway
+    labelSelector: {{ toJson $selector }}
+    matchLabelKeys: [pod-template-hash]
+{{- end }}
+
+{{/*
 An updateStrategy value as JSON. Nothing if it is unset, or only says RollingUpdate: the workload's default then applies.
 A missing maxSurge or maxUnavailable becomes 0, because Kubernetes' default can conflict with the other one.
 */}}

@@ -79,17 +79,7 @@ spec:
       {{ . }}
       {{- end }}
       nodeSelector: {{- merge dict ($own.nodeSelector | default dict) (dict "kubernetes.io/os" "linux") | toYaml | nindent 8 }}
-      affinity:
-        {{- with $own.affinity }}
-        {{- toYaml . | nindent 8 }}
-        {{- else }}
-        nodeAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              preference:
-                matchExpressions:
-                  - {key: manager.nvidia.com/vgpu, operator: DoesNotExist}
-        {{- end }}
+      {{- include "vgpu.replicaPlacement" (list "controller" $own.affinity) | nindent 6 }}
       tolerations:
         {{- with include "vgpu.tolerations" (list $own .Values) }} {{ . }}
         {{- else }}

@@ -41,17 +41,7 @@ spec:
       {{ . }}
       {{- end }}
       nodeSelector: {{- merge dict ($own.nodeSelector | default dict) (dict "kubernetes.io/os" "linux") | toYaml | nindent 8 }}
-      affinity:
-        {{- with $own.affinity }}
-        {{- toYaml . | nindent 8 }}
-        {{- else }}
-        nodeAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              preference:
-                matchExpressions:
-                  - {key: manager.nvidia.com/vgpu, operator: DoesNotExist}
-        {{- end }}
+      {{- include "vgpu.replicaPlacement" (list "webhook" $own.affinity) | nindent 6 }}
       tolerations:
         {{- with include "vgpu.tolerations" (list $own .Values) }} {{ . }}
         {{- else }}
@@ -59,14 +49,6 @@ spec:
         - {key: CriticalAddonsOnly, operator: Exists}
         - {{ include "vgpu.holdToleration" . }}
         {{- end }}
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: vgpu-manager
-              app.kubernetes.io/component: webhook
       priorityClassName: {{ $own.priorityClassName | default .Values.priorityClassName | default "system-cluster-critical" | quote }}
       terminationGracePeriodSeconds: 30
       securityContext:

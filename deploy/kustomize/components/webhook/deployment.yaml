@@ -31,16 +31,28 @@ spec:
               preference:
                 matchExpressions:
                   - {key: manager.nvidia.com/vgpu, operator: DoesNotExist}
+        # The spread constraint alone scores only as much as that preference, so a single node without GPUs could get all replicas.
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: *selector
+                matchLabelKeys: [pod-template-hash]
       tolerations:
         - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
         - {key: CriticalAddonsOnly, operator: Exists}
         - {key: status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption, operator: Exists}
+      # Only the pods of one revision count. Otherwise a new pod avoids an old one, which is about to exit, and joins its sibling.
+      # It is no requirement, because the scheduler would preempt a user's pod to meet one.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: *selector
+          matchLabelKeys: [pod-template-hash]
       # After SIGTERM it answers for ten seconds more, until the API server has gone over to the other one.
       terminationGracePeriodSeconds: 30
       securityContext:
