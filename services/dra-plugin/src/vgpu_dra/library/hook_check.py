@@ -1,7 +1,8 @@
 """Validates the built-in library against a real driver: `dlsym` and `cuGetProcAddress` must return its hooks.
 
 The library replaces an answer of cuGetProcAddress only if it is the exported function that it wraps. A driver that answers with
-other pointers, or with a new version of a function, would silently leave programs without limits.
+other pointers, or with a new version of a function, lets programs bypass that hook. That withholds shares only if a limit would
+escape through the function.
 """
 
 import os
@@ -19,15 +20,33 @@ TIMEOUT_S = 10.0  # the check takes a tenth of a second
 _CHILD = Path(__file__).with_name("hook_child.py")
 _NAMES_SHOWN = 3
 
+# Both limits hold without the hooks of these functions. Every other hook is taken to be needed, also a new one.
+_AUXILIARY_FUNCTIONS = (
+    # A process joins its share at its first context or allocation too.
+    r"cuInit",
+    # These only report the share. A program that sees the whole GPU instead is still denied.
+    r"cu(MemGetInfo|DeviceTotalMem)",
+    # These return memory, which NVML shows. Where the library counts it itself, it then counts too much.
+    r"cu\w+(Destroy|Detach|Free|FreeAsync|Release|Reset|Unload|Unmap)",
+    # These refer to memory that was checked when it was created or loaded, or take little.
+    r"cu(MemMap|MemRetainAllocationHandle|GreenCtxCreate)|cu(Kernel|Library|Module)(Enumerate|Get|Set)\w+",
+    # The memory of a changed node or of a restored process counts against the next allocation.
+    r"cuGraphExec\w*NodeSetParams|cuCheckpointProcessRestore",
+    # These only place pauses, and keep waits and copies from being charged.
+    r"cu(Ctx|Event|Stream)(Synchronize|Query)|cu(LaunchHostFunc|StreamWaitEvent)|cu(Memcpy|EventRecord)\w*",
+)
 
-@dataclass(frozen=True, slots=True)
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Hooked:
-    """The verdict that programs get every hook."""
+    """The verdict that the limits hold. Programs get every hook except those of `bypassed`, which no limit needs."""
+
+    bypassed: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NotHooked:
-    """The verdict that programs bypass the library when they call one of `functions`."""
+    """The verdict that programs escape a limit when they call one of `functions`."""
 
     functions: tuple[str, ...]
 
@@ -67,6 +86,13 @@ def validate_hooks(built: Path, *, driver: Path, timeout_s: float = TIMEOUT_S) -
     if report is None:
         last_line = outcome.stderr.strip().rpartition("\n")[2][:300]
         return Inconclusive(reason=last_line or f"exit status {outcome.returncode}")
-    if functions := report[2].split():
-        return NotHooked(functions=tuple(functions))
-    return Hooked() if int(report[1]) else Inconclusive(reason="the driver's cuGetProcAddress returned no function")
+    bypassed = tuple(report[2].split())
+    if escaping := tuple(filter(_enforces_a_limit, bypassed)):
+        return NotHooked(functions=escaping)
+    if not int(report[1]):
+        return Inconclusive(reason="the driver's cuGetProcAddress returned no function")
+    return Hooked(bypassed=bypassed)
+
+
+def _enforces_a_limit(symbol: str) -> bool:
+    return not re.fullmatch("|".join(_AUXILIARY_FUNCTIONS), symbol.partition("_")[0])

@@ -90,8 +90,11 @@ class HookWatch:
             self._driver, self._delays_s = driver, backoff.delays_s(longest_s=_LONGEST_RETRY_S)
         self.fault, self._retry_at_s = None, None
         match verdict:
-            case Hooked():
+            case Hooked(bypassed=()):
                 _log.info("enforcement library validated against the driver", path=str(driver.path))
+            case Hooked(bypassed=bypassed):
+                reason = f"it cannot intercept {', '.join(bypassed)}; the limits hold, but upgrade to a release for this driver"
+                _log.warning("enforcement library is older than the driver", path=str(driver.path), reason=reason)
             case NotHooked():
                 self.fault = verdict.describe(driver.version)
             case Inconclusive(reason=reason):
