@@ -15,7 +15,8 @@ bool stream_is_capturing(CUstream stream);
 /* Waits until the stream's work has ended. Returns false after an error, and for a stream that is being captured. */
 bool stream_wait(CUstream stream);
 
-/* These find the context and the device of a stream, which need not be the current ones. */
+/* These find the context and the device of a stream, which need not be the current ones. For a stream that is being
+ * captured they give the current ones, because some drivers reject every question about it but cuStreamIsCapturing. */
 CUresult stream_context(CUstream stream, CUcontext *context);
 CUcontext stream_context_or_null(CUstream stream);
 CUresult stream_device(CUstream stream, CUdevice *device);
