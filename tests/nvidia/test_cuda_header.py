@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from vgpu_selftest import abi, libcuda
+from vgpu_testkit.library.container import build_library
 from vgpu_testkit.nvidia import c_abi, parts
 
 pytestmark = pytest.mark.nvidia
@@ -17,6 +18,7 @@ pytestmark = pytest.mark.nvidia
 MOCK = Path(__file__).parents[2] / "simulator/src/vgpu_simulator/native/cuda"
 # With this, the header declares each version of a function under the name of its symbol.
 ALL_SYMBOLS = "-D__CUDA_API_VERSION_INTERNAL"
+ENTRIES = re.findall(r"^ENTRY\((\w+), (\d+), (_v\d)?(_pt..)?\)", (MOCK / "entry_points.h").read_text(), re.M)
 # Prints the symbols for which the self-test's lookup and dlsym return the same function. Neither needs a GPU.
 RESOLVE = """
 import ctypes as c, sys
@@ -101,19 +103,31 @@ def test_each_function_of_the_mock_has_the_signature_in_the_header(native: Path)
 
     header = c_abi.signatures(parts.cuda_header(), exported, ALL_SYMBOLS)
 
-    assert set(mock) == exported
+    assert exported == {name + suffix + stream for name, _, suffix, stream in ENTRIES}
+    assert {"cuMemAlloc_v2", "cuGraphInstantiate", "cuLaunchKernel_ptsz"} < mock.keys()  # those that it does not model are not
     assert c_abi.mismatches(mock, header) == {}
 
 
 def test_the_mock_resolves_each_name_and_version_to_the_symbol_of_that_type() -> None:
-    entries = re.findall(r"^ENTRY\((\w+), (\d+), (_v\d)?(_pt..)?\)", (MOCK / "entry_points.h").read_text(), re.M)
     checks = [
         f"__builtin_types_compatible_p(PFN_{name}_v{version}{stream}, typeof(&{name}{suffix}{stream}))"
-        for name, version, suffix, stream in entries
+        for name, version, suffix, stream in ENTRIES
     ]
 
     headers = parts.cuda_header().parent
     agree = c_abi.evaluate(headers / "cudaTypedefs.h", checks, ALL_SYMBOLS, f"-I{headers}")
 
-    assert ("cuCtxSynchronize", "13000", "_v2", "") in entries
+    assert ("cuCtxSynchronize", "13000", "_v2", "") in ENTRIES
     assert [check for check in checks if not agree[check]] == []
+
+
+def test_the_mock_offers_every_version_of_its_functions_and_of_the_hooked_ones() -> None:
+    """Otherwise no simulated node would notice a version that the library lacks."""
+    hooked = {symbol.partition("_")[0] for symbol in c_abi.exports(build_library() / "libvgpu-control.so")}
+    names = hooked | {name for name, *_ in ENTRIES}
+    types = parts.cuda_header().with_name("cudaTypedefs.h").read_text()
+
+    header = {entry for entry in re.findall(r"\*PFN_(cu\w+?)_v(\d+)(_pt..)?\)", types) if entry[0] in names}
+
+    assert ("cuLaunchHostFunc", "13010", "_ptsz") in header
+    assert header == {(name, version, stream) for name, version, _, stream in ENTRIES}

@@ -97,6 +97,20 @@ def test_each_function_has_exactly_the_signature_in_the_headers(headers, hooks):
     assert [name for name, check in checks.items() if not agrees[check]] == []
 
 
+def test_each_version_of_a_wrapped_function_in_the_header_is_wrapped(hooks):
+    """The header is newer than every driver of these tests. `make lock` updates it."""
+    header = subprocess.check_output(["gcc", "-E", "-P", *ALL_SYMBOLS, parts.cuda_header()], text=True)
+    wrapped = {hook.partition("_")[0] for hook in hooks}
+    symbols = {symbol for symbol in re.findall(r"CUresult\s+(cu\w+)\s*\(", header) if symbol.partition("_")[0] in wrapped}
+    types = parts.cuda_header().with_name("cudaTypedefs.h").read_text()
+    of_cuda_2 = set(re.findall(rf"PFN_(cu\w+)_v{FIRST_CURRENT_VERSION}\)", types)) & set(
+        re.findall(r"PFN_(cu\w+)_v2000\)", types)
+    )
+
+    assert {"cuLaunchHostFunc_v2_ptsz", "cuMemAlloc"} < symbols
+    assert symbols - hooks - of_cuda_2 == set()
+
+
 def test_each_function_that_may_allocate_is_wrapped_or_explained(hooks):
     documented = re.findall(
         r"/\*\*((?:(?!\*/).)*)\*/\s*(?:__CUDA_DEPRECATED )?CUresult CUDAAPI (\w+)\(", parts.cuda_header().read_text(), re.S

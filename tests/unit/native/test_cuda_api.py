@@ -22,6 +22,8 @@ VIDEO_ROUTES = ("plain", "pitch", "async", "pool", "vmm", "array", "array-2d", "
         (13000, "cuCtxSynchronize", 13000, 0, [0, 0, "cuCtxSynchronize_v2"]),
         (13000, "cuCtxSynchronize", 12000, 0, [0, 0, "cuCtxSynchronize"]),
         (13000, "cuCtxSynchronize", 13010, 0, [1, -1, None]),
+        (12040, "cuLaunchHostFunc", 13020, 0, [0, 0, "cuLaunchHostFunc"]),
+        (13020, "cuLaunchHostFunc", 13020, 2, [0, 0, "cuLaunchHostFunc_v2_ptsz"]),
     ],
 )
 def test_lookup_finds_the_version_and_does_not_initialize(t4, driver, name, version, flags, expected):
@@ -154,3 +156,60 @@ def test_nvml_reports_the_utilization_of_a_process_that_launches(t4):
     """
 
     assert run_cuda(t4, scenario) == [6, True, 100]
+
+
+@pytest.mark.parametrize(
+    ("driver", "call", "expected"),
+    [
+        ("470.256.02", "cuStreamGetCtx(stream, byref(c_uint64()))", [900, 901]),
+        ("550.163.01", "cuStreamGetCtx(stream, byref(c_uint64()))", [900, 901]),
+        ("555.42.02", "cuStreamGetCtx(stream, byref(c_uint64()))", [0, 0]),
+        ("575.57.08", "cuStreamGetDevice(stream, byref(c_uint64()))", [900, 901]),
+        ("595.45.04", "cuStreamGetDevice(stream, byref(c_uint64()))", [900, 901]),
+        ("595.45.04", "cuCtxSynchronize()", [900, 901]),
+    ],
+)
+def test_call_invalidates_even_a_relaxed_capture(t4, driver, call, expected):
+    t4.update_nvml(lambda state: state.update(driver_version=driver))
+    scenario = f"""
+        start()
+        stream = c_uint64(get("cuStreamCreate", 1))
+        call("cuStreamBeginCapture", stream, 2)
+        cuda.{call}, error(call, "cuStreamEndCapture", stream, byref(c_uint64()))
+    """
+
+    assert run_cuda(t4, scenario) == expected
+
+
+def test_error_log_has_the_last_100_failures_but_no_query_of_an_unfinished_event(t4, native):
+    scenario = """
+        start()
+        event = get("cuEventCreate", 0)
+        Spin(10**9).launch()
+        call("cuEventRecord", event, 0)
+        errors = error(call, "cuEventQuery", event), error(get, "cuEventElapsedTime", event, event)
+        first = error_log()
+        for _ in range(100):
+            error(get, "cuDeviceGet", 1)
+        errors, first, error_log()
+    """
+
+    errors, first, last = run_cuda(t4, scenario, LD_PRELOAD=f"{native}/libvirtual_time.so")
+
+    assert (errors, first, last) == ([600, 600], ["cuEventElapsedTime 600"], ["cuDeviceGet 101"] * 100)
+
+
+def test_first_versions_instantiate_and_update_a_graph(t4):
+    scenario = """
+        start()
+        spin, stream, graph, executable, outcome = Spin(1), get("cuStreamCreate", 1), c_uint64(), c_uint64(), c_uint64(9)
+        began = cuda.cuStreamBeginCapture(c_uint64(stream))
+        spin.launch(stream)
+        call("cuStreamEndCapture", stream, byref(graph))
+        instantiated = cuda.cuGraphInstantiate(byref(executable), graph, None, None, c_uint64(0))
+        updated = cuda.cuGraphExecUpdate(executable, graph, byref(c_uint64()), byref(outcome))
+        call("cuGraphLaunch", executable, stream)
+        began, instantiated, updated, outcome.value, spin.result()
+    """
+
+    assert run_cuda(t4, scenario) == [0, 0, 0, 0, 1015568748]

@@ -62,6 +62,13 @@ def memory() -> tuple[int, int]:
     return get("cuMemGetInfo", byref(total)) >> 20, total.value >> 20
 
 
+def error_log() -> list[str]:
+    """The failed calls that the driver remembers, each as its function and its error."""
+    text = ctypes.create_string_buffer(25600)
+    assert cuda.cuLogsDumpToMemory(None, text, byref(c_uint64(len(text))), 0) == 0
+    return text.value.decode().splitlines()
+
+
 def capture(work: Callable[[int], object]) -> int:
     """An executable graph of what `work` does on a stream."""
     stream, graph = get("cuStreamCreate", 0), c_uint64()

@@ -4,11 +4,14 @@
 
 #include "abi.h"
 
-#define REQUIRE(call)                \
-    do {                             \
-        CUresult status_ = (call);   \
-        if (status_ != CUDA_SUCCESS) \
-            return status_;          \
+/* Returns `error`. If `function` is one of the API, it also adds an entry to the driver's error log. */
+CUresult log_failure(const char *function, CUresult error);
+
+#define REQUIRE(call)                              \
+    do {                                           \
+        CUresult status_ = (call);                 \
+        if (status_ != CUDA_SUCCESS)               \
+            return log_failure(__func__, status_); \
     } while (0)
 
 /* Defines NAME_ptsz, in which the null stream is the calling thread's own. The parameter must be called `stream`. */

@@ -231,11 +231,14 @@ EXPORT CUresult cuCtxGetId(CUcontext context, unsigned long long *id)
 EXPORT CUresult cuCtxSynchronize(void)
 {
     ENTER_CONTEXT(true);
+    REQUIRE(capture_check_context(top()));
     return device_synchronize(top()->device);
 }
 
 EXPORT CUresult cuCtxSynchronize_v2(CUcontext context)
 {
     ENTER(true);
-    return is_active(context = context ?: top()) ? device_synchronize(context->device) : CUDA_ERROR_INVALID_CONTEXT;
+    REQUIRE(is_active(context = context ?: top()) ? CUDA_SUCCESS : CUDA_ERROR_INVALID_CONTEXT);
+    REQUIRE(capture_check_context(context));
+    return device_synchronize(context->device);
 }

@@ -166,6 +166,7 @@ struct release stream_release(CUstream stream); /* behind its work so far */
 CUgraph stream_captured_graph(CUstream stream);
 CUresult stream_submit(CUstream stream, struct CUgraphNode_st step);
 CUresult capture_check_unsafe_call(void); /* fails, and invalidates the capture, if a capture prohibits such calls in this thread */
+CUresult capture_check_context(CUcontext context); /* the same for a wait for all its streams, which no capture mode allows */
 
 /* queues.c. Each wait releases the lock meanwhile. */
 uint64_t now_ns(void);

@@ -107,10 +107,8 @@ EXPORT CUresult cuEventElapsedTime(float *milliseconds, CUevent start, CUevent e
     ENTER(milliseconds != NULL);
     REQUIRE(check_readable(start));
     REQUIRE(check_readable(end));
-    if (!has_time(start) || !has_time(end))
-        return CUDA_ERROR_INVALID_HANDLE;
-    if (!timeline_ran(end->ticket) || !timeline_ran(start->ticket))
-        return CUDA_ERROR_NOT_READY;
+    REQUIRE(has_time(start) && has_time(end) ? CUDA_SUCCESS : CUDA_ERROR_INVALID_HANDLE);
+    REQUIRE(timeline_ran(end->ticket) && timeline_ran(start->ticket) ? CUDA_SUCCESS : CUDA_ERROR_NOT_READY);
     *milliseconds = (float)(int64_t)(end->time_ns - start->time_ns) / 1e6f;
     /* The GPU has a clock of its own, which cuda.h does not tie to the host's. NTP may slew that by 500 ppm. */
     *milliseconds *= has_quirk("clock-runs-fast") ? 1.0005f : has_quirk("clock-runs-slow") ? 0.9995f : 1;

@@ -1,11 +1,16 @@
 /* Streams and their capture. Work takes effect at once, and only its end is awaited.
  *
  * A non-blocking stream has a queue of its own. The others synchronize with the legacy stream, so they share their device's queue.
- * Source of the rules of a capture: cuda.h, at cuThreadExchangeStreamCaptureMode and cuStreamIsCapturing.
+ * Source of the rules of a capture: cuda.h, at cuThreadExchangeStreamCaptureMode and cuStreamIsCapturing. It does not say that
+ * questions about a capturing stream can invalidate the capture. NVIDIA's user-mode drivers do that: 470, 535 and 550 in
+ * cuStreamGetCtx, but none from 555 on, and 575 and 595 in cuStreamGetDevice. The other drivers with that function are assumed to.
  */
 #include "driver.h"
 
 #include <pthread.h>
+#include <stdlib.h>
+
+enum { FIRST_BRANCH_WITH_CONTEXT_IN_CAPTURE = 555 };
 
 struct CUstream_st {
     CUcontext context;
@@ -146,12 +151,24 @@ CUresult stream_submit(CUstream stream, struct CUgraphNode_st step)
     return CUDA_SUCCESS;
 }
 
+static CUresult reject_if_capturing(CUstream stream)
+{
+    return stream_is_capturing(stream) ? invalidate(resolve(stream), CUDA_ERROR_STREAM_CAPTURE_UNSUPPORTED) : CUDA_SUCCESS;
+}
+
+CUresult capture_check_context(CUcontext context)
+{
+    FOR_EACH(struct CUstream_st, stream, STREAM)
+        if (stream->context == context)
+            REQUIRE(reject_if_capturing(stream));
+    return context == current_context() ? reject_if_capturing(CU_STREAM_PER_THREAD) : CUDA_SUCCESS;
+}
+
 /* Waiting for a capturing stream is an error that also spoils the capture. */
 static CUresult check_not_capturing(CUstream stream)
 {
     REQUIRE(stream_check(stream));
-    if (stream_is_capturing(stream))
-        return invalidate(resolve(stream), CUDA_ERROR_STREAM_CAPTURE_UNSUPPORTED);
+    REQUIRE(reject_if_capturing(stream));
     REQUIRE(stream_check_usable(stream));
     return capture_check_unsafe_call();
 }
@@ -188,10 +205,22 @@ EXPORT CUresult cuStreamGetCtx(CUstream stream, CUcontext *context)
 {
     ENTER_CONTEXT(context != NULL);
     REQUIRE(stream_check(stream));
+    if (atoi(driver_state()->driver_version) < FIRST_BRANCH_WITH_CONTEXT_IN_CAPTURE)
+        REQUIRE(reject_if_capturing(stream));
     *context = stream_context(stream);
     return CUDA_SUCCESS;
 }
 EXPORT PER_THREAD(cuStreamGetCtx, (CUstream stream, CUcontext *context), stream, context)
+
+EXPORT CUresult cuStreamGetDevice(CUstream stream, CUdevice *ordinal)
+{
+    ENTER_CONTEXT(ordinal != NULL);
+    REQUIRE(stream_check(stream));
+    REQUIRE(reject_if_capturing(stream));
+    *ordinal = device_ordinal(device_of(stream));
+    return CUDA_SUCCESS;
+}
+EXPORT PER_THREAD(cuStreamGetDevice, (CUstream stream, CUdevice *ordinal), stream, ordinal)
 
 EXPORT CUresult cuStreamSynchronize(CUstream stream)
 {
@@ -220,6 +249,12 @@ EXPORT CUresult cuStreamBeginCapture_v2(CUstream stream, CUstreamCaptureMode mod
     return CUDA_SUCCESS;
 }
 EXPORT PER_THREAD(cuStreamBeginCapture_v2, (CUstream stream, CUstreamCaptureMode mode), stream, mode)
+
+EXPORT CUresult cuStreamBeginCapture(CUstream stream)
+{
+    return cuStreamBeginCapture_v2(stream, CU_STREAM_CAPTURE_MODE_GLOBAL);
+}
+EXPORT PER_THREAD(cuStreamBeginCapture, (CUstream stream), stream)
 
 EXPORT CUresult cuStreamEndCapture(CUstream stream, CUgraph *graph)
 {
@@ -259,6 +294,22 @@ EXPORT CUresult cuStreamGetCaptureInfo_v2(CUstream stream, CUstreamCaptureStatus
 }
 EXPORT PER_THREAD(cuStreamGetCaptureInfo_v2, (CUstream stream, CUstreamCaptureStatus *status, cuuint64_t *id, CUgraph *graph,
                   const CUgraphNode **dependencies, size_t *count), stream, status, id, graph, dependencies, count)
+
+EXPORT CUresult cuStreamGetCaptureInfo(CUstream stream, CUstreamCaptureStatus *status, cuuint64_t *id)
+{
+    return cuStreamGetCaptureInfo_v2(stream, status, id, NULL, NULL, NULL);
+}
+EXPORT PER_THREAD(cuStreamGetCaptureInfo, (CUstream stream, CUstreamCaptureStatus *status, cuuint64_t *id), stream, status, id)
+
+EXPORT CUresult cuStreamGetCaptureInfo_v3(CUstream stream, CUstreamCaptureStatus *status, cuuint64_t *id, CUgraph *graph,
+                                          const CUgraphNode **dependencies, const void **edges, size_t *dependency_count)
+{
+    if (edges != NULL)
+        *edges = NULL;
+    return cuStreamGetCaptureInfo_v2(stream, status, id, graph, dependencies, dependency_count);
+}
+EXPORT PER_THREAD(cuStreamGetCaptureInfo_v3, (CUstream stream, CUstreamCaptureStatus *status, cuuint64_t *id, CUgraph *graph,
+                  const CUgraphNode **dependencies, const void **edges, size_t *count), stream, status, id, graph, dependencies, edges, count)
 
 EXPORT CUresult cuStreamIsCapturing(CUstream stream, CUstreamCaptureStatus *status)
 {
