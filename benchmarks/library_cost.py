@@ -1,8 +1,8 @@
 """Measures what the enforcement library costs a CUDA program, and how closely it follows `cores`. Needs gcc, and no GPU.
 
 Each program runs in its own user and mount namespace, with a library preloaded and a limits file as dra-plugin writes it.
-Calls are timed in CPU time over a stub driver whose calls take no time, and the libraries take turns. The other cases run in real
-time on simulated GPUs, with the libraries side by side. So other load on the machine affects all columns alike.
+Calls are timed in CPU time over a stub driver in which only NVML takes time, and the libraries take turns. The other cases run in
+real time on simulated GPUs, with the libraries side by side. So other load on the machine affects all columns alike.
 """
 
 import argparse
@@ -31,6 +31,7 @@ _SOURCES = _ROOT / "benchmarks/library_cost_native"
 _SIMULATOR = _ROOT / "simulator/src/vgpu_simulator"
 _DRIVER_DIR = "/etc/driver"
 _LIMIT_BYTES = 8 << 30
+_MOST_ADDED_US = 2
 _GRACE_S = 120  # a throttled burst may end late
 _NONE, _OURS, _BASELINE, _UPSTREAM = "No library", "Ours", "Baseline", "Upstream"
 _SHARE = Slot(
@@ -72,11 +73,13 @@ def _calls(title: str, sample: str, slot: Slot = _SHARE) -> _Row:
 _LAUNCH = _calls("Launch without `cores`, µs of CPU time", "launch")
 _PLAIN = _calls("Allocate and free", "plain")
 _SLOW_LIST = _calls("The same with an NVML list of 4 ms", "plain-slow-list")
+_NEARLY_FULL = _calls("The same in a nearly full share", "plain-nearly-full")
 _CALL_ROWS = (
     _LAUNCH,
     _calls("Launch with `cores: 30`", "launch", _THIRTY),
     _PLAIN,
     _SLOW_LIST,
+    _NEARLY_FULL,
     _calls("Allocate and free, async", "async"),
     _calls("`cuMemGetInfo`", "info"),
 )
@@ -305,6 +308,11 @@ def _report_targets(results: Mapping[_Row, Mapping[str, float]]) -> bool:
             ratio = results[row][_OURS] / results[row][column]
             print(f"{row.title}: target for the ratio to `{column}`: at most {highest}. Measured: {ratio:.3f}")
             are_met &= ratio <= highest
+    for row in _CALL_ROWS:
+        if row != _NEARLY_FULL and _BASELINE in results.get(row, {}):
+            added_us = results[row][_OURS] - results[row][_BASELINE]
+            print(f"{row.title}: target: at most {_MOST_ADDED_US} µs above `{_BASELINE}`. Measured: {added_us:+.3f}")
+            are_met &= added_us <= _MOST_ADDED_US
     for row, lowest, highest in ranges:
         if row in results:
             print(f"{row.title}: target: {lowest} to {highest}. Measured: {results[row][_OURS]:.1f}")

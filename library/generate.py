@@ -32,7 +32,6 @@ def encode_header() -> str:
         f'#define REGISTRY_PATH "{container_abi.REGISTRY_DIR}/socket.sock"',
         f'#define LEDGER_DIR "{container_abi.LEDGER_DIR}"',
         f'#define LEDGER_NAME "{Path(container_abi.LEDGER).name}"',
-        f'#define FORMER_LEDGER_PATH "{container_abi.FORMER_LEDGER}"',
         f'#define REAL_DRIVER_NAME "{Path(container_abi.REAL_DRIVER).name}"',
         "",
         "enum {",

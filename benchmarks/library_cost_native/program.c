@@ -115,6 +115,8 @@ static void time_call(const char *name)
                                                       : plain_pair;
     if (strcmp(name, "plain-slow-list") == 0)
         *(uint64_t *)dlsym(driver, "stub_list_ns") = 4000000;
+    if (strcmp(name, "plain-nearly-full") == 0)
+        *(uint64_t *)dlsym(driver, "stub_used_bytes") = (8ULL << 30) - (64 << 20);
     call();
     for (int batch = 0; batch < BATCHES; batch++) {
         double began_ms = read_clock_ms(CLOCK_THREAD_CPUTIME_ID), taken_ms = 0;

@@ -1,4 +1,5 @@
-/* CUDA and NVML for one H100, whose calls take no time. So a measurement over it shows only the enforcement library's own cost.
+/* CUDA and NVML for one H100. CUDA's calls take no time, and NVML's lists of processes as long as on an H200. So a measurement over
+ * it shows only what the enforcement library adds.
  *
  * Source of the signatures: cuda.h and nvml.h.
  */
@@ -13,7 +14,9 @@ static const uint64_t GPU_BYTES = 80ULL << 30, POOL_BYTES = 32 << 20;
 struct process_info { unsigned pid; uint64_t bytes; };
 struct sample { unsigned pid; uint64_t timestamp_us; unsigned sm_percent, memory_percent, encoder_percent, decoder_percent; };
 
-uint64_t stub_list_ns; /* the CPU time that a list of processes takes */
+uint64_t stub_list_ns = 28000; /* the time that a list of compute processes takes */
+uint64_t stub_used_bytes = 500 << 20;
+enum { GRAPHICS_LIST_NS = 10000 };
 static unsigned pid;
 static char handle; /* of every object */
 static int has_context;
@@ -27,11 +30,11 @@ static uint64_t read_clock_ns(clockid_t clock)
 
 static int list_processes(struct process_info *entries, unsigned *count, unsigned listed)
 {
-    if (stub_list_ns > 0)
-        for (uint64_t end_ns = read_clock_ns(CLOCK_THREAD_CPUTIME_ID) + stub_list_ns; read_clock_ns(CLOCK_THREAD_CPUTIME_ID) < end_ns;)
-            continue;
+    uint64_t end_ns = read_clock_ns(CLOCK_MONOTONIC) + (listed > 0 ? stub_list_ns : GRAPHICS_LIST_NS);
+    while (read_clock_ns(CLOCK_MONOTONIC) < end_ns)
+        continue;
     if (listed > 0)
-        *entries = (struct process_info){pid, 500 << 20};
+        *entries = (struct process_info){pid, stub_used_bytes};
     *count = listed;
     return 0;
 }

@@ -274,3 +274,11 @@ def test_pending_frees_of_many_small_allocations_cause_no_denial(virtual):
     """)
 
     assert program("timed(error, allocate, 'plain', 1792)") == [OK, 0.3]
+
+
+def test_denial_destroys_no_event(container, driver):
+    """That can block behind a collective whose peer never comes."""
+    driver.update(faults=[{"function": "cuEventDestroy_v2", "hang": True}])
+    program = container.start(HELPERS)
+
+    assert program("[(cache(new_pool(), 1024), error(allocate, 'plain', 1794))[1] for _ in range(200)]") == [OUT_OF_MEMORY] * 200

@@ -3,9 +3,10 @@
 import pytest
 
 from vgpu_simulator.polling import wait_until
-from vgpu_state.container_abi import CONFIG_DIR
-from vgpu_testkit.library.container import Driver
-from vgpu_testkit.library.workloads import preload_source
+from vgpu_testkit.library.container import HOST_PIDS, Driver
+from vgpu_testkit.library.limits_file import OWN_PIDS
+from vgpu_testkit.library.memory import stops_in
+from vgpu_testkit.library.workloads import preload_source, use_virtual_time
 
 pytestmark = pytest.mark.privileged
 
@@ -20,23 +21,18 @@ NVML = """
         assert nvml.nvmlDeviceGetMemoryInfo(gpu, first) == nvml.nvmlDeviceGetMemoryInfo_v2(gpu, second) == 0
         return [size >> 20 for size in first], [size >> 20 for size in second[1:]]
 """
-# The library pushes a new primary context before it measures it. There, this waits for the other workers. Destroying one
-# takes time, as on a GPU.
-BARRIER = """
+# Creating a context takes time, as on a GPU, and leaves a mark in /created. With $WAITS, its release waits for /released.
+SLOW_CONTEXTS = """
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#define WORKERS 6
 void observe_driver_call(const char *name) {
-    static int file;
-    if (strcmp(name, "cuDevicePrimaryCtxRelease_v2") == 0)
-        usleep(200000);
-    if (file != 0 || strcmp(name, "cuCtxPushCurrent_v2") != 0)
-        return;
-    file = open("/arrived", O_WRONLY | O_CREAT | O_APPEND, 0666);
-    write(file, ".", 1);
-    while (lseek(file, 0, SEEK_END) < WORKERS)
-        usleep(1000);
+    if (strcmp(name, "cuDevicePrimaryCtxRetain") == 0 && write(open("/created", O_WRONLY | O_CREAT | O_APPEND, 0666), ".", 1))
+        usleep(100000);
+    if (strcmp(name, "cuDevicePrimaryCtxRelease_v2") == 0 && getenv("WAITS") != NULL && creat("/arrived", 0666) >= 0)
+        while (access("/released", F_OK) != 0)
+            usleep(1000);
 }
 """
 
@@ -160,28 +156,45 @@ def test_only_an_oversubscribed_share_appears_larger_than_the_gpu(container, res
     assert container.start()("memory()[1]") == shown_mib
 
 
-def test_as_many_workers_start_at_once_as_fit(container):
-    """The driver returns no context until all six exist. Three fit, with the tolerated gibibyte."""
-    container.start("start(); allocate('plain', 1792)")
-    container.start()
-    preload_source(container, BARRIER)
-    workers = [container.start("call('cuInit', 0)") for _ in range(6)]
-    container.write(f"{CONFIG_DIR}/pids.config", "".join(f"{worker('import os; os.getpid()')}\n" for worker in workers).encode())
+@pytest.mark.parametrize("mode", [OWN_PIDS, HOST_PIDS], ids=["own PIDs", "PIDs of the host"])
+def test_workers_that_start_at_once_create_only_the_contexts_that_fit(container, mode):
+    """Five contexts of 518 MiB fit, with the tolerated gibibyte. No other exists, even for a moment."""
+    container.set_limits({0: container.slot()}, mode=mode)
+    preload_source(container, SLOW_CONTEXTS)
+    workers = [container.start("call('cuInit', 0)", VGPU_MOCK_CONTEXT_MIB="518") for _ in range(8)]
 
     for worker in workers:
         worker.send("error(start)")
 
-    assert sorted(worker.receive() for worker in workers) == [OK] * 3 + [OUT_OF_MEMORY] * 3
+    assert sorted(worker.receive() for worker in workers) == [OK] * 5 + [OUT_OF_MEMORY] * 3
+    assert container.path("/created").read_text() == "....."
+
+
+def test_context_that_fits_is_granted_although_the_earlier_ones_were_larger(container):
+    container.set_limits({0: container.slot(3072)})
+    container.start(VGPU_MOCK_CONTEXT_MIB="2816")
+
+    assert container.start("")("error(start), memory()[0]") == [OK, 0]
+
+
+def test_process_that_stops_in_the_first_context_delays_the_others_only_once(container, native):
+    preload_source(container, stops_in("cuDevicePrimaryCtxRetain"))
+    use_virtual_time(container, native)
+    container.start("", STOPS="1", VGPU_MOCK_TIMELINE="").send("start()")
+    wait_until(lambda: container.path("/arrived").exists(), "the first context is under way")
+
+    timed_start = "began = time.monotonic(); error(start), round(time.monotonic() - began)"
+    assert [container.start("import time")(timed_start) for _ in range(2)] == [[OK, 5], [OK, 0]]
 
 
 def test_allocation_that_fits_is_granted_beside_a_context_that_will_be_denied(container):
     owner = container.start("start(); allocate('plain', 1024)")
-    preload_source(container, BARRIER.replace("WORKERS 6", "WORKERS 2").replace("cuCtxPushCurrent", "cuDevicePrimaryCtxRelease"))
-    worker = container.start("call('cuInit', 0)", VGPU_MOCK_CONTEXT_MIB="2048")
+    preload_source(container, SLOW_CONTEXTS)
+    worker = container.start("call('cuInit', 0)", VGPU_MOCK_CONTEXT_MIB="2048", WAITS="1")
     worker.send("error(start)")
     wait_until(lambda: container.path("/arrived").exists(), "the context exists")
 
-    owner("import threading; threading.Timer(0.3, lambda: open('/arrived', 'ab', buffering=0).write(b'.')).start()")
+    owner("import threading; threading.Timer(0.3, lambda: open('/released', 'wb').close()).start()")
 
     assert (owner("error(allocate, 'plain', 768)"), worker.receive()) == (OK, OUT_OF_MEMORY)
 
@@ -204,14 +217,11 @@ CHECKPOINT = """
 """
 
 
-def test_checkpointed_process_counts_as_nothing_and_is_restored_only_if_it_fits(container):
+def test_checkpointed_process_keeps_its_room_for_the_restore(container):
     swapped, other = container.start(CHECKPOINT), container.start()
 
     assert swapped("checkpoint('Lock', 'Checkpoint')") == [OK, OK]
-    assert other("memory()[0], (held := allocate('plain', 514)) and memory()[0]") == [1792, 1278]
-    assert (swapped("checkpoint('Restore')"), other("memory()[0]")) == ([OUT_OF_MEMORY], 1278)
-
-    other("free(held); allocate('plain', 512)")
+    assert other("error(allocate, 'plain', 514), error(allocate, 'plain', 512)") == [OUT_OF_MEMORY, OK]
     assert (swapped("checkpoint('Restore', 'Unlock')"), other("memory()[0]")) == ([OK, OK], 0)
 
 

@@ -26,10 +26,6 @@ LAUNCHES = """
         get("cuGraphAddKernelNode", graph, 0, 0, struct.pack("Q7I4x2Q", function, 1, 1, 1, 1, 1, 1, 0, 0, 0))
         return graph
 
-    def list_and_launch(module):
-        functions = (c_uint64 * 2)()
-        return cuda.cuModuleEnumerateFunctions(functions, 2, c_uint64(module)) or launch(functions[1])
-
     def calls_of(work, *arguments):
         observer = ctypes.CDLL(None)
         observer.clear_calls()
@@ -171,36 +167,32 @@ def test_captured_kernel_is_checked_when_it_runs(start, quirk):
     assert program("free(held); [launch_graph(graph), launch_graph(graph), launch(large)], memory()[0]") == [[OK] * 3, 792]
 
 
-@pytest.mark.parametrize(
-    ("source", "change"),
-    [
-        ("graph", "'cuGraphExecUpdate_v2', graph_with(large), (c_uint64 * 3)()"),
-        ("graph", "'cuGraphExecKernelNodeSetParams', node, shape(large, 0)"),
-        ("graph", "'cuGraphExecKernelNodeSetParams_v2', node, shape(0, large)"),
-        ("graph", "'cuGraphExecNodeSetParams', node, bytes(16) + shape(0, large)"),
-        ("parent_of(graph)", "'cuGraphExecChildGraphNodeSetParams', node, graph_with(large)"),
-        ("parent_of(graph)", "'cuGraphExecNodeSetParams', node, struct.pack('I12xQ232x', 4, graph_with(large))"),
-    ],
-)
-def test_kernel_that_is_put_into_an_instantiated_graph_is_checked_then_and_at_the_launch(start, source, change):
+def test_kernel_that_an_update_puts_into_a_graph_is_checked_then_and_at_the_launch(start):
     program = start()
     program(f"""
-        large, graph, node = kernel_of(ptx(frame={FRAME_1000})), graph_with(function_of(ptx())), c_uint64()
-        source = {source}
-        call("cuGraphGetNodes", source, byref(node), byref(c_uint64(1)))
-        executable = instantiate(source)
-
-        def shape(function, kernel):
-            return struct.pack("Q7I4x4Q", function, 1, 1, 1, 1, 1, 1, 0, 0, 0, kernel, 0)
-
-        def change(name, *values):
-            return cuda[name](*(c_uint64(value) if isinstance(value, int) else value for value in (executable, *values)))
+        large, executable = kernel_of(ptx(frame={FRAME_1000})), instantiate(graph_with(function_of(ptx())))
+        change = lambda: error(call, "cuGraphExecUpdate", executable, graph_with(large), (c_uint64 * 3)())
     """)
 
-    assert program(f"held = allocate('plain', 1024); change({change}), launch_graph(executable)") == [OUT_OF_MEMORY, OK]
-    assert program(f"free(held); change({change})") == OK
+    assert program("held = allocate('plain', 1024); change(), launch_graph(executable)") == [OUT_OF_MEMORY, OK]
+    assert program("free(held); change()") == OK
     assert program("held = allocate('plain', 1024); launch_graph(executable)") == OUT_OF_MEMORY
     assert program("free(held); launch_graph(executable), memory()[0]") == [OK, 792]
+
+
+def test_instantiated_graphs_may_exceed_the_share_by_one_gibibyte(start):
+    """Each has 1,000 kernels, and takes 8.3 MiB."""
+    program = start()
+    program("""
+        allocate("plain", 1700)
+        function, graphs = function_of(ptx()), []
+        graph = record(lambda stream: [launch(function, stream) for _ in range(1000)])
+        while len(graphs) < 200 and error(lambda: graphs.append(instantiate(graph))) == 0:
+            pass
+    """)
+
+    assert program("len(graphs), launch_graph(graphs[-1])") == [134, OK]
+    assert program("call('cuGraphExecDestroy', graphs.pop()); error(instantiate, graph)") == OK
 
 
 def test_first_launch_of_a_kernel_does_not_disturb_a_capture(start):
@@ -213,22 +205,19 @@ def test_first_launch_of_a_kernel_does_not_disturb_a_capture(start):
     ]
 
 
-@any_modules
-@any_handle
-def test_small_code_and_stacks_may_exceed_a_full_share_by_one_gibibyte_in_all(start, quirk, handle):
-    program = start(VGPU_MOCK_QUIRK=quirk)
-    program(f"allocate('plain', 1792); run = lambda **sizes: error(lambda: results.append(launch({handle}(ptx(**sizes)))))")
+def test_modules_may_exceed_a_full_share_by_one_gibibyte_in_all(start):
+    program = start()
+    program("allocate('plain', 1792)")
 
-    assert program(f"results = []; [run(frame={FRAME_100})] + [run(data=200) for _ in range(4)], results") == [[OK] * 5] * 2
-    assert program("results = []; [run(data=200), *results].count(2)") == 1
+    assert program("[error(function_of, ptx(data=mib)) for mib in (512, 514, 512, 2)]") == [OK, OUT_OF_MEMORY, OK, OUT_OF_MEMORY]
 
 
-def test_kernel_can_be_loaded_in_a_share_that_has_shrunk_far_below_its_usage(container, start):
+def test_module_can_be_loaded_in_a_share_that_has_shrunk_far_below_its_usage(container, start):
     program = start()
     program("allocate('plain', 1792)")
     container.resize(container.slot(256))
 
-    assert program("launch(kernel_of(ptx(data=2))), launch(kernel_of(ptx(data=300)))") == [OK, OUT_OF_MEMORY]
+    assert program("error(function_of, ptx(data=2)), error(function_of, ptx(data=1026))") == [OK, OUT_OF_MEMORY]
 
 
 def test_stacks_can_grow_a_little_in_a_share_that_has_shrunk_far_below_its_usage(container, start):
@@ -247,62 +236,26 @@ def test_data_that_is_loaded_at_once_is_unloaded_if_it_does_not_fit(start, load)
     program(f"load = lambda text: {load}")
 
     assert program("error(load, ptx(data=6144)), memory()[0]") == [OUT_OF_MEMORY, 1792]
-    assert program("error(load, ptx(data=1792)), memory()[0], error(load, ptx(data=258))") == [OK, 0, OUT_OF_MEMORY]
+    assert program("error(load, ptx(data=1792)), memory()[0], error(load, ptx(data=1026))") == [OK, 0, OUT_OF_MEMORY]
 
 
-@any_modules
-@pytest.mark.parametrize(
-    "first_use",
-    [
-        "launch(kernel)",
-        "error(get, 'cuKernelGetFunction', kernel)",
-        "error(get, 'cuKernelGetAttribute', 3, kernel, 0)",
-        "error(lambda: get('cuModuleGetFunction', get('cuLibraryGetModule', library), b'work'))",
-        "error(get, 'cuLibraryGetModule', library) or list_and_launch(get('cuLibraryGetModule', library))",
-        "error(call, 'cuKernelSetCacheConfig', kernel, 0, 0)",
-        "error(get, 'cuLibraryGetManaged', None, library, b'table')",
-        "error(get, 'cuLibraryGetUnifiedFunction', library, b'work')",
-    ],
-)
-def test_each_use_of_a_library_fails_until_its_lazily_loaded_data_fits(container, start, quirk, first_use):
-    program = start(VGPU_MOCK_QUIRK=quirk)
-    program("library = library_of(ptx(data=4096)); kernel = get('cuLibraryGetKernel', library, b'work')")
-
-    assert program(f"[{first_use} for _ in range(2)], launch(kernel)") == [[OUT_OF_MEMORY] * 2, OUT_OF_MEMORY]
-    container.resize(container.slot(4352))
-    assert program(f"{first_use}, launch(kernel), call('cuLibraryUnload', library), memory()[0]") == [OK, OK, None, 4096]
-
-
-def test_library_that_runs_on_two_gpus_is_measured_once_on_each(new_container, short_dir, native):
-    container = new_container(driver=Driver(short_dir / "four", native, "a100x4"))
-    container.set_limits({0: container.slot(8192), 1: container.slot(8192, gpu=1)})
-    preload_source(container, OBSERVER)
-    program = container.start(HELPERS + LAUNCHES)
-    program("kernel = kernel_of(ptx()); launch(kernel); get('cuCtxCreate', None, 0, 0, 1); launch(kernel)")
-
-    assert program("calls_of(get, 'cuKernelGetAttribute', 3, kernel, 1)") == ["cuCtxGetCurrent", "cuKernelGetAttribute"]
-    program("get('cuCtxPopCurrent')")
-    assert program("calls_of(get, 'cuKernelGetAttribute', 3, kernel, 0)") == ["cuCtxGetCurrent", "cuKernelGetAttribute"]
-
-
-@any_modules
-def test_module_of_a_library_is_measured_once(container, start, quirk):
-    preload_source(container, OBSERVER)
-    program = start(VGPU_MOCK_QUIRK=quirk)
-    program("library = library_of(ptx(data=2)); get('cuLibraryGetModule', library)")
-
-    assert program("calls_of(get, 'cuLibraryGetModule', library)") == ["cuCtxGetCurrent", "cuLibraryGetModule"]
-
-
-def test_library_that_gets_the_handle_of_an_unloaded_one_is_measured(start):
+def test_module_that_leaves_its_memory_behind_is_denied_on_the_retry_too(container, start):
+    """The device runtime takes 1,740 MiB, and stays. Its limit was set while that fitted."""
     program = start()
-    program("""
-        def run(data):
-            library = library_of(ptx(data=data))
-            return launch(get("cuLibraryGetKernel", library, b"work")), call("cuLibraryUnload", library)
-    """)
+    program("call('cuCtxSetLimit', 4, 200_000); allocate('plain', 1700)")
 
-    assert program("[run(data)[0] for data in [2, 4096] * 20]") == [OK, OUT_OF_MEMORY] * 20
+    assert program("error(function_of, ptx(body='call cudaLaunchDevice;'))") == OUT_OF_MEMORY
+
+
+def test_pending_launches_must_fit_when_their_number_is_set(start):
+    assert start()("[error(call, 'cuCtxSetLimit', 4, count) for count in (206_000, 205_000)]") == [OUT_OF_MEMORY, OK]
+
+
+@any_modules
+def test_lazily_loaded_data_is_not_denied_but_counts(start, quirk):
+    program = start(VGPU_MOCK_QUIRK=quirk)
+
+    assert program("launch(kernel_of(ptx(data=4096))), memory()[0]") == [OK, 0]
 
 
 def test_library_is_not_loaded_before_the_program_needs_it(start):
@@ -310,16 +263,12 @@ def test_library_is_not_loaded_before_the_program_needs_it(start):
 
 
 @any_heap
-def test_heap_counts_once_from_when_its_size_is_set(start, quirk):
+def test_heap_counts_once_when_it_is_used(start, quirk):
     program, other = start(VGPU_MOCK_QUIRK=quirk), start()
 
-    program("call('cuCtxSetLimit', 2, (8 + 1024) << 20)")
-    assert other("error(allocate, 'plain', 514), memory()[0]") == [OUT_OF_MEMORY, 512]
+    program("call('cuCtxSetLimit', 2, (8 + 1024) << 20); launch(kernel_of(ptx(body='call malloc;')))")
 
-    program("launch(function_of(ptx())); allocate('plain', 256); grab = kernel_of(ptx(body='call malloc;'))")
-    assert other("memory()[0]") == 256
-
-    assert (program("launch(grab)"), other("memory()[0], error(allocate, 'plain', 256)")) == (OK, [256, OK])
+    assert other("memory()[0], error(allocate, 'plain', 512)") == [512, OK]
 
 
 @any_heap
@@ -328,27 +277,6 @@ def test_heap_can_be_used_in_a_share_that_was_filled_after_its_size_was_set(star
     program("call('cuCtxSetLimit', 2, (8 + 1024) << 20); held = allocate('plain', 768)")
 
     assert program("launch(function_of(ptx(body='call malloc;'))), free(held), memory()[0]") == [OK, None, 768]
-
-
-@pytest.mark.parametrize("quirk", ["", "heap-at-launch"])
-def test_heap_that_a_graph_has_first_used_counts_once(start, quirk):
-    program, other = start(VGPU_MOCK_QUIRK=quirk), start()
-    program("call('cuCtxSetLimit', 2, (8 + 1024) << 20)")
-
-    program("launch_graph(instantiate(graph_with(function_of(ptx(body='call malloc;')))))")
-
-    assert other("memory()[0]") == 512
-
-
-@any_heap
-def test_heap_stops_counting_when_it_shrinks_and_when_its_context_ends(start, quirk):
-    program, other = start(VGPU_MOCK_QUIRK=quirk), start()
-
-    program("[call('cuCtxSetLimit', 2, (8 + mib) << 20) for mib in (512, 1024, 256)]")
-    assert other("memory()[0]") == 1280
-
-    program("call('cuDevicePrimaryCtxReset', 0)")
-    assert other("memory()[0]") == 1792
 
 
 def test_allocation_that_fits_is_granted_while_another_thread_s_module_is_unloaded(container, start):

@@ -56,13 +56,6 @@ def test_processes_that_start_at_once_share_one_ledger(container):
     assert [program("memory()") for program in programs] == [[512, 2048]] * 4
 
 
-def test_processes_share_one_cap_in_a_container_with_the_mounts_of_the_last_release(container):
-    container.path(LEDGER_DIR).rmdir()
-    first = container.start("start(); allocate('managed', 1024)")
-
-    assert (container.start()(FILL_THE_REST), first.finish()) == ([OUT_OF_MEMORY, OK], "")
-
-
 def test_limit_holds_after_the_ledger_was_deleted(container):
     program = container.start("start(); allocate('managed', 1024)")
 
@@ -73,7 +66,6 @@ def test_limit_holds_after_the_ledger_was_deleted(container):
 
 def test_limit_holds_with_a_warning_if_the_ledger_cannot_be_created(container):
     container.path(LEDGER_DIR).rmdir()
-    delete_directories(container.path("/tmp"))
     program = container.start()
 
     assert program("error(allocate, 'managed', 1792), error(allocate, 'plain', 2)") == [OK, OUT_OF_MEMORY]

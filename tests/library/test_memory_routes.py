@@ -5,6 +5,10 @@ Unless a test says otherwise, the share has 2,048 MiB, of which a context takes 
 
 import pytest
 
+from vgpu_simulator.polling import wait_until
+from vgpu_testkit.library.memory import stops_in
+from vgpu_testkit.library.workloads import preload_source
+
 pytestmark = pytest.mark.privileged
 
 OK, INVALID_VALUE, OUT_OF_MEMORY = 0, 1, 2
@@ -35,7 +39,7 @@ def test_route_counts_for_the_containers_other_processes(container, route):
     assert second("error(allocate, 'plain', 514), error(allocate, 'plain', 512)") == [OUT_OF_MEMORY, OK]
 
 
-@pytest.mark.parametrize("route", [*ROUTES, "heap"])
+@pytest.mark.parametrize("route", ROUTES)
 def test_route_is_limited_while_nvml_cannot_list_processes(container, driver, route):
     """Only the contexts are missing from the count."""
     driver.update(faults=NO_PROCESS_LIST)
@@ -207,3 +211,27 @@ def test_immovable_memory_may_exceed_the_resident_part_by_one_gibibyte(container
 
     assert program(f"error(allocate, {route!r}, 1026), error(allocate, {route!r}, 1024)") == [OUT_OF_MEMORY, OK]
     assert program("error(allocate, 'plain', 1792), memory()") == [OK, [0, 4096]]
+
+
+@pytest.mark.parametrize("route", ["plain", "pitch"])
+def test_plain_memory_becomes_managed_without_waiting_for_a_free_or_another_process(container, virtual, route):
+    """The other process loads a module, as when it compiles PTX. Immovable memory has exceeded the resident part."""
+    container.set_limits({0: container.slot(4096, resident_mib=1280)})
+    program = virtual()
+    program("use(new_pool(), 1024, new_stream(), ms=700)")
+    start_endless_load(container)
+
+    assert program(f"timed(error, allocate, {route!r}, 512)") == [OK, 0]
+
+
+def test_denial_does_not_wait_for_a_module_while_the_share_holds(container, virtual):
+    program = virtual()
+    start_endless_load(container)
+
+    assert program("timed(error, allocate, 'plain', 1538)") == [OUT_OF_MEMORY, 0]
+
+
+def start_endless_load(container):
+    preload_source(container, stops_in("cuModuleLoadData"))
+    container.start(STOPS="1", VGPU_MOCK_TIMELINE="").send("get('cuModuleLoadData', PTX)")
+    wait_until(lambda: container.path("/arrived").exists(), "the load has begun")

@@ -4,7 +4,7 @@ import pytest
 
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.library.answers import answer, listening
-from vgpu_testkit.library.memory import HELPERS
+from vgpu_testkit.library.memory import HELPERS, stops_in
 from vgpu_testkit.library.workloads import preload_source
 
 pytestmark = pytest.mark.privileged
@@ -40,16 +40,6 @@ int pthread_mutex_unlock(void *mutex) {
     if (next.is_due)
         next.is_due = next.name[0] = 0, next.run();
     return result;
-}
-"""
-STOPS_IN_ALLOCATION = """
-#include <fcntl.h>
-#include <stdlib.h>
-#include <string.h>
-#include <unistd.h>
-void observe_driver_call(const char *name) {
-    if (strcmp(name, "cuMemAlloc_v2") == 0 && getenv("STOPS") != NULL && creat("/arrived", 0666) >= 0)
-        pause();
 }
 """
 
@@ -131,14 +121,66 @@ def test_kernel_that_fits_is_loaded_beside_another_thread_s_trial_that_will_be_u
     assert program("thread.join(); results") == [2]
 
 
-def test_pool_does_not_grow_into_memory_that_another_process_has_reserved(container):
+def test_pool_does_not_grow_into_memory_that_another_process_has_reserved(container, virtual):
     """The pool's cache is busy in another stream, so it grows although the library expects no growth."""
-    preload_source(container, STOPS_IN_ALLOCATION)
-    program = container.start(HELPERS)
-    container.start("start()", STOPS="1").send("allocate('plain', 1024)")
+    preload_source(container, stops_in("cuMemAlloc_v2"))
+    program = virtual()
+    container.start("start()", STOPS="1", VGPU_MOCK_TIMELINE="").send("allocate('plain', 1024)")
     wait_until(lambda: container.path("/arrived").exists(), "the memory is reserved")
 
-    program("pool = new_pool(); use(pool, 512, new_stream(), ms=1000)")
+    program("pool = new_pool(); use(pool, 512, new_stream(), ms=8000)")
 
     assert program("error(take, pool, 512, new_stream())") == 0
     assert program("size = c_uint64(); call('cuMemPoolGetAttribute', pool, 5, byref(size)); size.value >> 20") == 512
+
+
+@pytest.mark.parametrize(
+    "use",
+    ["launch(large, new_stream())", "launch_graph(graph, new_stream())", "error(call, 'cuCtxSetLimit', 0, 26624)"],
+    ids=["kernel", "graph", "limit"],
+)
+def test_threads_that_need_the_same_larger_stacks_all_get_them(container, use):
+    """The stacks take 1,000 MiB once."""
+    program = container.start(HELPERS + THREADS, VGPU_MOCK_NVML_SLOWDOWN="30")
+    program("large = function_of(ptx(frame=26624)); graph = capture(lambda stream: launch(large, stream))")
+
+    assert program(f"in_threads(lambda _: {use}), memory()[0]") == [[0] * 6, 792]
+
+
+@pytest.mark.parametrize(
+    ("loader", "load"),
+    [("cuKernelGetFunction", "launch(kernel)"), ("cuModuleLoadData", "error(function_of, ptx(data=2))")],
+)
+def test_small_kernel_is_loaded_in_a_full_share_while_another_process_starts(container, loader, load):
+    preload_source(container, AFTER_CALL)
+    program, other = container.start(HELPERS), container.start("", VGPU_MOCK_CONTEXT_MIB="500")
+    program("""
+        allocate("plain", 1792)
+        kernel = kernel_of(ptx(data=2))
+        pause = ctypes.CFUNCTYPE(None)(lambda: (print("null", flush=True), sys.stdin.readline()))
+    """)
+
+    program(f"ctypes.CDLL(None).after_call(b{loader!r}, pause); {load}")
+
+    assert (other("error(start)"), program("resume"), program(load)) == (0, 0, 0)
+
+
+def test_allocation_that_fits_waits_for_a_slow_one_that_is_counted_twice(container):
+    """NVML already lists the other thread's memory, which stays pending for a second."""
+    preload_source(container, AFTER_CALL)
+    program = container.start(HELPERS)
+    program("""
+        import threading
+        is_taken = threading.Event()
+        linger = ctypes.CFUNCTYPE(None)(lambda: (is_taken.set(), time.sleep(1)))
+
+        def take_slowly():
+            start()
+            ctypes.CDLL(None).after_call(b"cuMemAlloc_v2", linger)
+            allocate("plain", 1024)
+
+        threading.Thread(target=take_slowly).start()
+        is_taken.wait()
+    """)
+
+    assert program("error(allocate, 'plain', 768)") == 0

@@ -88,6 +88,20 @@ def test_only_a_whole_line_of_the_pid_list_counts(container, new_container, text
     assert container.start()("memory()") == [1792, 2048]
 
 
+@pytest.mark.parametrize("earlier_pids", [(0, 0), (0, 3)], ids=["equal PIDs", "different PIDs"])
+def test_processes_in_pid_namespaces_of_their_own_have_one_share(container, earlier_pids):
+    """NVML names processes by the caller's namespace, and omits those that it lacks."""
+    unshare = ["unshare", "--pid", "--fork", "--kill-child", "sh", "-c"]
+    first, second = (container.start(wrapper=[*unshare, "/bin/true; " * count + '"$@"; exit', "sh"]) for count in earlier_pids)
+    outer = container.start()
+
+    first("held = allocate('plain', 512)")
+
+    assert [program("memory()[0]") for program in (first, second, outer)] == [768] * 3
+    assert second("error(allocate, 'plain', 770), error(allocate, 'plain', 768)") == [OUT_OF_MEMORY, OK]
+    assert (first("error(allocate, 'plain', 2), free(held)"), second("memory()[0]")) == ([OUT_OF_MEMORY, None], 512)
+
+
 def test_killed_process_returns_all_of_its_memory(container):
     victim, survivor = container.start(), container.start()
     victim("allocate('plain', 512); allocate('managed', 1024)")
@@ -111,17 +125,16 @@ async def start_endless_allocation(container):
 
 
 async def test_signals_do_not_shorten_the_wait_for_a_request_that_is_under_way(container, native):
-    program = container.start(LD_PRELOAD=f"{native}/libvirtual_time.so", VIRTUAL_SIGNAL_NS="1000000")
+    program = container.start(LD_PRELOAD=f"{native}/libvirtual_time.so", VIRTUAL_SIGNAL_NS="10000000")
     await start_endless_allocation(container)
 
     result, waited_s = program("import time; now = time.monotonic(); error(allocate, 'plain', 1024), time.monotonic() - now")
 
-    assert result == OUT_OF_MEMORY
-    assert waited_s > 0.1  # 20 interrupted sleeps take 0.02 s of the virtual clock
+    assert (result, round(waited_s)) == (OUT_OF_MEMORY, 5)
 
 
-async def test_process_that_is_killed_in_the_driver_holds_nothing_back(container):
-    survivor = container.start()
+async def test_process_that_is_killed_in_the_driver_holds_nothing_back(container, native):
+    survivor = container.start(LD_PRELOAD=f"{native}/libvirtual_time.so")
     victim = await start_endless_allocation(container)
     assert survivor("error(allocate, 'plain', 1024)") == OUT_OF_MEMORY
 

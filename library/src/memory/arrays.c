@@ -123,20 +123,12 @@ CUresult cuMipmappedArrayCreate(CUmipmappedArray *array, const CUDA_ARRAY3D_DESC
 
 CUresult cuArrayDestroy(CUarray array)
 {
-    struct entry entry;
-    bool was_booked = books_release(BOOK_ARRAYS, (uintptr_t)array, &entry);
-    CUresult result = cuda()->cuArrayDestroy(array);
-    if (result != CUDA_SUCCESS && was_booked)
-        books_restore(entry);
-    return result;
+    books_release(BOOK_ARRAYS, (uintptr_t)array, &(struct entry){0});
+    return cuda()->cuArrayDestroy(array);
 }
 
 CUresult cuMipmappedArrayDestroy(CUmipmappedArray array)
 {
-    struct entry entry;
-    bool was_booked = books_release(BOOK_ARRAYS, (uintptr_t)array, &entry);
-    CUresult result = cuda()->cuMipmappedArrayDestroy(array);
-    if (result != CUDA_SUCCESS && was_booked)
-        books_restore(entry);
-    return result;
+    books_release(BOOK_ARRAYS, (uintptr_t)array, &(struct entry){0});
+    return cuda()->cuMipmappedArrayDestroy(array);
 }

@@ -1,29 +1,34 @@
-/* The hook for cuCtxSetLimit, whose heap, stacks and buffers take memory of the GPU. */
+/* The hook for cuCtxSetLimit. The stacks take their memory at once. The other buffers take it when a module or kernel first needs
+ * them, which cannot be denied. So they must fit when their size is set, and count once the driver has allocated them.
+ */
 #include "driver/driver.h"
 #include "driver/hooks.h"
 #include "driver/streams.h"
 #include "memory/handles.h"
 #include "memory/stacks.h"
 #include "usage/admission.h"
-#include "usage/heaps.h"
 
-static bool takes_memory(CUlimit limit)
+/* What the driver's device runtime allocates for each launch that may be pending. */
+enum { PENDING_LAUNCH_BYTES = 9 * 1024 };
+
+static uint64_t unit_bytes_of(CUlimit limit)
 {
-    return limit == CU_LIMIT_STACK_SIZE || limit == CU_LIMIT_PRINTF_FIFO_SIZE || limit == CU_LIMIT_MALLOC_HEAP_SIZE ||
-           limit == CU_LIMIT_DEV_RUNTIME_SYNC_DEPTH || limit == CU_LIMIT_DEV_RUNTIME_PENDING_LAUNCH_COUNT;
+    if (limit == CU_LIMIT_DEV_RUNTIME_PENDING_LAUNCH_COUNT)
+        return PENDING_LAUNCH_BYTES;
+    return limit == CU_LIMIT_MALLOC_HEAP_SIZE || limit == CU_LIMIT_PRINTF_FIFO_SIZE ? 1 : 0;
 }
 
-/* The heap and printf's buffer have their size in the value. */
-static CUresult set_heap(const struct share *share, CUlimit limit, size_t before, size_t value)
+static CUresult set_buffer(CUlimit limit, size_t before, size_t value)
 {
-    uint64_t bytes = size_left(value, before);
-    RETURN_ON_ERROR(admission_reserve(share, bytes, ALLOW_IMMOVABLE));
-    CUresult result = heaps_resize(share, limit, before, value);
-    admission_end(share, bytes);
+    struct share share;
+    RETURN_ON_ERROR(share_of_current_context(&share));
+    uint64_t bytes = size_product(size_left(value, before), unit_bytes_of(limit));
+    RETURN_ON_ERROR(admission_reserve(&share, bytes, ALLOW_IMMOVABLE));
+    CUresult result = cuda()->cuCtxSetLimit(limit, value);
+    admission_end(&share, bytes);
     return result;
 }
 
-/* The stack size applies at once to every thread that the GPU can run. */
 static CUresult set_stack(size_t value)
 {
     struct stacks stacks;
@@ -43,29 +48,11 @@ static CUresult set_stack(size_t value)
     return result;
 }
 
-/* The cost of the other limits is known only afterwards. */
-static CUresult try_limit(const struct share *share, CUlimit limit, size_t before, size_t value)
-{
-    admission_begin_trial(share);
-    CUresult result = cuda()->cuCtxSetLimit(limit, value);
-    if (result == CUDA_SUCCESS && value > before && !admission_confirm(share, UINT64_MAX, ALLOW_IMMOVABLE)) {
-        cuda()->cuCtxSetLimit(limit, before);
-        result = CUDA_ERROR_OUT_OF_MEMORY;
-    }
-    admission_end_trial(share);
-    return result;
-}
-
 CUresult cuCtxSetLimit(CUlimit limit, size_t value)
 {
     size_t before = 0;
-    if (!takes_memory(limit) || cuda()->cuCtxGetLimit(&before, limit) != CUDA_SUCCESS)
+    bool is_stack = limit == CU_LIMIT_STACK_SIZE;
+    if ((!is_stack && unit_bytes_of(limit) == 0) || cuda()->cuCtxGetLimit(&before, limit) != CUDA_SUCCESS)
         return cuda()->cuCtxSetLimit(limit, value);
-    struct share share;
-    RETURN_ON_ERROR(share_of_current_context(&share));
-    if (limit == CU_LIMIT_STACK_SIZE)
-        return set_stack(value);
-    if (limit == CU_LIMIT_MALLOC_HEAP_SIZE || limit == CU_LIMIT_PRINTF_FIFO_SIZE)
-        return set_heap(&share, limit, before, value);
-    return try_limit(&share, limit, before, value);
+    return is_stack ? set_stack(value) : set_buffer(limit, before, value);
 }

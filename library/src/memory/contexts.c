@@ -1,18 +1,19 @@
-/* The hooks for contexts. A context has no size until it exists, so it is created, measured, and destroyed if it does not fit. */
+/* The hooks for contexts. The usual size of one is reserved. It is then created, measured, and destroyed if it does not fit. */
 #include "driver/driver.h"
 #include "driver/hooks.h"
 #include "driver/streams.h"
+#include "memory/context_size.h"
 #include "memory/kernels.h"
 #include "pacing/pacer.h"
 #include "usage/admission.h"
 #include "usage/books.h"
 #include "usage/caches.h"
 #include "usage/releases.h"
-#include "usage/rows.h"
 
 struct creation {
     struct share share;
-    enum allowance allowance;
+    uint64_t reserved_bytes;
+    bool is_first; /* of the process on this GPU */
 };
 
 static bool is_created_context_on(const struct entry *entry, const void *device)
@@ -58,32 +59,52 @@ static void trim_if_idle(CUdevice device)
 
 static void note(const struct share *share, CUcontext context, bool is_primary)
 {
-    struct entry entry = books_entry(share, BOOK_CONTEXTS, (uintptr_t)context, ROW_CONTEXT);
+    struct entry entry = books_entry(share, BOOK_CONTEXTS, (uintptr_t)context, context_size(share));
     entry.context = context;
     entry.is_primary = is_primary;
     books_add(entry);
+    if (is_primary)
+        books_add((struct entry){.book = BOOK_PRIMARY_CONTEXTS, .key = (uint64_t)share->device, .context = context});
     kernels_note_context(context);
 }
 
 /* This fails for a GPU without a share, before the driver takes any of its memory. */
 static CUresult begin(CUdevice device, struct creation *creation)
 {
-    RETURN_ON_ERROR(share_of_device(device, &creation->share));
-    creation->allowance = has_context_on(device) ? ALLOW_IMMOVABLE : ALLOW_TOLERATED;
-    admission_begin_trial(&creation->share);
-    return CUDA_SUCCESS;
+    struct share *share = &creation->share;
+    RETURN_ON_ERROR(share_of_device(device, share));
+    creation->is_first = !has_context_on(device);
+    context_size_await(share);
+    creation->reserved_bytes = context_size(share);
+    CUresult result = admission_reserve(share, creation->reserved_bytes, ALLOW_TOLERATED);
+    if (result == CUDA_SUCCESS)
+        admission_begin_trial(share);
+    else
+        context_size_end(share);
+    return result;
+}
+
+/* `context` is current, or nullptr if the driver has failed. Returns false if the caller must destroy it. */
+static bool confirm(const struct creation *creation, CUcontext context, bool is_primary)
+{
+    const struct share *share = &creation->share;
+    if (context != nullptr && creation->is_first)
+        context_size_measure(share);
+    if (context != nullptr)
+        note(share, context, is_primary);
+    context_size_end(share);
+    admission_end(share, creation->reserved_bytes);
+    return context == nullptr || admission_confirm(share, UINT64_MAX, creation->is_first ? ALLOW_TOLERATED : ALLOW_IMMOVABLE);
 }
 
 /* The driver has made the new context current. */
 static CUresult finish(const struct creation *creation, CUresult result, CUcontext *context)
 {
-    if (result == CUDA_SUCCESS && !admission_confirm(&creation->share, UINT64_MAX, creation->allowance)) {
-        cuda()->cuCtxDestroy_v2(*context);
+    if (!confirm(creation, result == CUDA_SUCCESS ? *context : nullptr, false)) {
+        cuCtxDestroy_v2(*context);
         *context = nullptr;
         result = CUDA_ERROR_OUT_OF_MEMORY;
     }
-    if (result == CUDA_SUCCESS)
-        note(&creation->share, *context, false);
     admission_end_trial(&creation->share);
     return result;
 }
@@ -133,19 +154,10 @@ CUresult cuCtxDestroy_v2(CUcontext context)
 /* This ends the context unless it was attached, which no query tells. So it only loses what could dangle. */
 CUresult cuCtxDetach(CUcontext context)
 {
-    struct entry entry;
-    books_release(BOOK_CONTEXTS, (uintptr_t)context, &entry);
+    books_release(BOOK_CONTEXTS, (uintptr_t)context, &(struct entry){0});
     releases_forget_context(context);
     handles_forget();
     return cuda()->cuCtxDetach(context);
-}
-
-static void note_primary(const struct share *share, CUcontext context)
-{
-    struct entry entry = books_entry(share, BOOK_PRIMARY_CONTEXTS, (uint64_t)share->device, 0);
-    entry.context = context;
-    books_add(entry);
-    note(share, context, true);
 }
 
 static void forget_primary(CUdevice device)
@@ -157,39 +169,44 @@ static void forget_primary(CUdevice device)
 }
 
 /* The process finds its PID with a current context, and retaining does not make one current. */
-static bool confirm_primary(const struct share *share, CUcontext context)
+static bool confirm_primary(const struct creation *creation, CUcontext context)
 {
-    /* Another thread may have activated this very context meanwhile, which does not make it a further one. */
-    enum allowance allowance = has_created_context_on(share->device) ? ALLOW_IMMOVABLE : ALLOW_TOLERATED;
-    bool is_pushed = cuda()->cuCtxPushCurrent_v2(context) == CUDA_SUCCESS;
-    bool fits = admission_confirm(share, UINT64_MAX, allowance);
+    bool is_pushed = context != nullptr && cuda()->cuCtxPushCurrent_v2(context) == CUDA_SUCCESS;
+    bool fits = confirm(creation, context, true);
     if (is_pushed)
         cuda()->cuCtxPopCurrent_v2(&context);
     return fits;
 }
 
-static CUresult activate(const struct share *share, CUcontext *context)
+static CUresult activate(CUdevice device, CUcontext *context)
 {
-    RETURN_ON_ERROR(cuda()->cuDevicePrimaryCtxRetain(context, share->device));
-    releases_forget_context(*context); /* Its last life may have ended with a green context. */
-    if (confirm_primary(share, *context))
-        return CUDA_SUCCESS;
-    cuda()->cuDevicePrimaryCtxRelease_v2(share->device);
-    *context = nullptr;
-    return CUDA_ERROR_OUT_OF_MEMORY;
+    struct creation creation;
+    RETURN_ON_ERROR(begin(device, &creation));
+    CUresult result = cuda()->cuDevicePrimaryCtxRetain(context, device);
+    if (result == CUDA_SUCCESS)
+        releases_forget_context(*context); /* Its last life may have ended with a green context. */
+    if (!confirm_primary(&creation, result == CUDA_SUCCESS ? *context : nullptr)) {
+        cuDevicePrimaryCtxRelease_v2(device);
+        *context = nullptr;
+        result = CUDA_ERROR_OUT_OF_MEMORY;
+    }
+    admission_end_trial(&creation.share);
+    return result;
 }
 
+/* If another thread has activated the context meanwhile, it needs no more room. */
 CUresult cuDevicePrimaryCtxRetain(CUcontext *context, CUdevice device)
 {
+    if (!driver_has_primary(device)) {
+        CUresult result = activate(device, context);
+        if (result != CUDA_ERROR_OUT_OF_MEMORY || !driver_has_primary(device))
+            return result;
+    }
     struct share share;
-    bool was_active = driver_has_primary(device);
     RETURN_ON_ERROR(share_of_device(device, &share));
-    admission_begin_trial(&share);
-    CUresult result = was_active ? cuda()->cuDevicePrimaryCtxRetain(context, device) : activate(&share, context);
-    admission_end_trial(&share);
-    if (result == CUDA_SUCCESS)
-        note_primary(&share, *context);
-    return result;
+    RETURN_ON_ERROR(cuda()->cuDevicePrimaryCtxRetain(context, device));
+    note(&share, *context, true);
+    return CUDA_SUCCESS;
 }
 
 static CUresult release(CUresult (*driver_release)(CUdevice), CUdevice device)

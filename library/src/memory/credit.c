@@ -40,7 +40,7 @@ static bool has_room(void)
     struct limits limits;
     if (!limits_of_only_gpu(&limits))
         return false;
-    struct usage usage = usage_last_estimate(&limits);
+    struct usage usage = usage_plus(usage_last_estimate(&limits), ESTIMATE_MARGIN_BYTES);
     return usage.resident_bytes <= limits.resident_bytes && usage.total_bytes <= limits.memory_bytes;
 }
 

@@ -11,7 +11,6 @@
     X(cuArray3DCreate_v2, CUarray *, const CUDA_ARRAY3D_DESCRIPTOR *) \
     X(cuArrayCreate_v2, CUarray *, const CUDA_ARRAY_DESCRIPTOR *) \
     X(cuArrayDestroy, CUarray) \
-    X(cuCheckpointProcessRestore, int, CUcheckpointRestoreArgs *) \
     X(cuCtxCreate_v2, CUcontext *, unsigned, CUdevice) \
     X(cuCtxCreate_v3, CUcontext *, CUexecAffinityParam *, int, unsigned, CUdevice) \
     X(cuCtxCreate_v4, CUcontext *, CUctxCreateParams *, unsigned, CUdevice) \
@@ -25,11 +24,7 @@
     X(cuDevicePrimaryCtxReset_v2, CUdevice) \
     X(cuDevicePrimaryCtxRetain, CUcontext *, CUdevice) \
     X(cuDeviceTotalMem_v2, size_t *, CUdevice) \
-    X(cuGraphExecChildGraphNodeSetParams, CUgraphExec, CUgraphNode, CUgraph) \
     X(cuGraphExecDestroy, CUgraphExec) \
-    X(cuGraphExecKernelNodeSetParams, CUgraphExec, CUgraphNode, const CUDA_KERNEL_NODE_PARAMS_v1 *) \
-    X(cuGraphExecKernelNodeSetParams_v2, CUgraphExec, CUgraphNode, const CUDA_KERNEL_NODE_PARAMS_v2 *) \
-    X(cuGraphExecNodeSetParams, CUgraphExec, CUgraphNode, CUgraphNodeParams *) \
     X(cuGraphExecUpdate, CUgraphExec, CUgraph, CUgraphNode *, CUgraphExecUpdateResult *) \
     X(cuGraphExecUpdate_v2, CUgraphExec, CUgraph, CUgraphExecUpdateResultInfo *) \
     X(cuGraphInstantiate, CUgraphExec *, CUgraph, CUgraphNode *, char *, size_t) \
@@ -40,16 +35,8 @@
     X(cuGraphUpload, CUgraphExec, CUstream) \
     X(cuGraphUpload_ptsz, CUgraphExec, CUstream) \
     X(cuGreenCtxCreate, CUgreenCtx *, CUdevResourceDesc, CUdevice, unsigned) \
-    X(cuKernelGetAttribute, int *, CUfunction_attribute, CUkernel, CUdevice) \
-    X(cuKernelGetFunction, CUfunction *, CUkernel) \
-    X(cuKernelSetAttribute, CUfunction_attribute, int, CUkernel, CUdevice) \
-    X(cuKernelSetCacheConfig, CUkernel, CUfunc_cache, CUdevice) \
     X(cuLibraryEnumerateKernels, CUkernel *, unsigned, CUlibrary) \
-    X(cuLibraryGetGlobal, CUdeviceptr *, size_t *, CUlibrary, const char *) \
     X(cuLibraryGetKernel, CUkernel *, CUlibrary, const char *) \
-    X(cuLibraryGetManaged, CUdeviceptr *, size_t *, CUlibrary, const char *) \
-    X(cuLibraryGetModule, CUmodule *, CUlibrary) \
-    X(cuLibraryGetUnifiedFunction, void **, CUlibrary, const char *) \
     X(cuLibraryLoadData, CUlibrary *, const void *, LIBRARY_OPTION_TYPES) \
     X(cuLibraryLoadFromFile, CUlibrary *, const char *, LIBRARY_OPTION_TYPES) \
     X(cuLibraryUnload, CUlibrary) \
@@ -73,9 +60,6 @@
     X(cuMemUnmap, CUdeviceptr, size_t) \
     X(cuMipmappedArrayCreate, CUmipmappedArray *, const CUDA_ARRAY3D_DESCRIPTOR *, unsigned) \
     X(cuMipmappedArrayDestroy, CUmipmappedArray) \
-    X(cuModuleEnumerateFunctions, CUfunction *, unsigned, CUmodule) \
-    X(cuModuleGetFunction, CUfunction *, CUmodule, const char *) \
-    X(cuModuleGetGlobal_v2, CUdeviceptr *, size_t *, CUmodule, const char *) \
     X(cuModuleLoad, CUmodule *, const char *) \
     X(cuModuleLoadData, CUmodule *, const void *) \
     X(cuModuleLoadDataEx, CUmodule *, const void *, unsigned, CUjit_option *, void **) \
@@ -83,7 +67,6 @@
     X(cuModuleUnload, CUmodule)
 
 #define MEMORY_CUDA_CALLS(X) \
-    X(cuCheckpointProcessCheckpoint, int, CUcheckpointCheckpointArgs *) \
     X(cuCtxGetLimit, size_t *, CUlimit) \
     X(cuDeviceGetAttribute, int *, CUdevice_attribute, CUdevice) \
     X(cuDeviceGetDefaultMemPool, CUmemoryPool *, CUdevice) \
@@ -95,7 +78,7 @@
     X(cuGraphChildGraphNodeGetGraph, CUgraphNode, CUgraph *) \
     X(cuEventQuery, CUevent) \
     X(cuFuncGetName, const char **, CUfunction) \
-    X(cuFuncLoad, CUfunction) \
+    X(cuKernelGetFunction, CUfunction *, CUkernel) \
     X(cuKernelGetName, const char **, CUkernel) \
     X(cuGraphGetNodes, CUgraph, CUgraphNode *, size_t *) \
     X(cuGraphKernelNodeGetParams, CUgraphNode, CUDA_KERNEL_NODE_PARAMS_v1 *) \
@@ -105,7 +88,6 @@
     X(cuLibraryGetKernelCount, unsigned *, CUlibrary) \
     X(cuMemPoolGetAttribute, CUmemoryPool, CUmemPool_attribute, void *) \
     X(cuMemPoolTrimTo, CUmemoryPool, size_t) \
-    X(cuModuleGetFunctionCount, unsigned *, CUmodule) \
     X(cuModuleGetLoadingMode, CUmoduleLoadingMode *) \
     X(cuPointerGetAttribute, void *, CUpointer_attribute, CUdeviceptr)
 

@@ -1,29 +1,49 @@
-/* The hooks that create, change and destroy an executable graph. They record what its launches must check. */
+/* The hooks that create, update and destroy an executable graph. They record what its launches must check. */
 #include "driver/driver.h"
 #include "driver/hooks.h"
 #include "driver/streams.h"
 #include "memory/graphs.h"
-#include "memory/kernels.h"
 #include "system/sizes.h"
+#include "usage/admission.h"
+
+/* What an executable graph takes on the GPU for each kernel. */
+enum { KERNEL_NODE_BYTES = 8 * 1024 };
 
 struct change {
     struct graph_needs needs;
     struct stacks stacks;
+    struct share share;
+    uint64_t reserved_bytes; /* for a new executable graph itself */
 };
 
 /* cuda.h does not say whether the driver enlarges the stacks when it gets a kernel or at the launch, so both are checked. */
-static CUresult begin(CUgraph graph, struct change *change)
+static CUresult begin_update(CUgraph graph, struct change *change)
 {
     CUstreamCaptureMode mode = capture_relax();
-    CUresult result = graph_needs_find(graph, &change->needs);
+    *change = (struct change){.needs = graph_needs_find(graph)};
     capture_restore(mode);
-    RETURN_ON_ERROR(result);
     return graphs_reserve_stacks(&change->needs, nullptr, &change->stacks);
+}
+
+/* One graph is small, but a program can have thousands. The estimate stays within the tolerance, so it denies nothing that fits.
+ */
+static CUresult begin(CUgraph graph, struct change *change)
+{
+    RETURN_ON_ERROR(begin_update(graph, change));
+    if (share_of_current_context(&change->share) != CUDA_SUCCESS)
+        return CUDA_SUCCESS;
+    change->reserved_bytes = size_min(size_product(change->needs.kernel_count, KERNEL_NODE_BYTES), TOLERATED_BYTES);
+    CUresult result = admission_reserve(&change->share, change->reserved_bytes, ALLOW_TOLERATED);
+    if (result != CUDA_SUCCESS)
+        stacks_cancel(&change->stacks);
+    return result;
 }
 
 static CUresult finish(const struct change *change, CUresult result, CUgraphExec *executable)
 {
     stacks_cancel(&change->stacks);
+    if (change->reserved_bytes > 0)
+        admission_end(&change->share, change->reserved_bytes);
     if (result != CUDA_SUCCESS || graphs_remember(*executable, &change->needs))
         return result;
     cuda()->cuGraphExecDestroy(*executable);
@@ -110,7 +130,7 @@ static CUresult finish_update(const struct change *change, CUresult result, CUgr
 CUresult cuGraphExecUpdate(CUgraphExec executable, CUgraph graph, CUgraphNode *error_node, CUgraphExecUpdateResult *outcome)
 {
     struct change change;
-    CUresult result = begin(graph, &change);
+    CUresult result = begin_update(graph, &change);
     if (result == CUDA_SUCCESS)
         return finish_update(&change, cuda()->cuGraphExecUpdate(executable, graph, error_node, outcome), executable);
     if (outcome != nullptr)
@@ -121,7 +141,7 @@ CUresult cuGraphExecUpdate(CUgraphExec executable, CUgraph graph, CUgraphNode *e
 CUresult cuGraphExecUpdate_v2(CUgraphExec executable, CUgraph graph, CUgraphExecUpdateResultInfo *outcome)
 {
     struct change change;
-    CUresult result = begin(graph, &change);
+    CUresult result = begin_update(graph, &change);
     if (result == CUDA_SUCCESS)
         return finish_update(&change, cuda()->cuGraphExecUpdate_v2(executable, graph, outcome), executable);
     if (outcome != nullptr)
@@ -129,63 +149,9 @@ CUresult cuGraphExecUpdate_v2(CUgraphExec executable, CUgraph graph, CUgraphExec
     return result;
 }
 
-/* One node gets another kernel or child graph. Its allocations cannot change that way, so only the frame matters. */
-static CUresult begin_node(CUfunction function, CUgraph child, struct change *change)
-{
-    change->needs.frame_bytes = 0;
-    CUstreamCaptureMode mode = capture_relax();
-    CUresult result = child != nullptr ? graph_needs_find(child, &change->needs)
-                                       : kernels_find_large_frame(function, &change->needs.frame_bytes);
-    capture_restore(mode);
-    RETURN_ON_ERROR(result);
-    return graphs_reserve_stacks(&change->needs, nullptr, &change->stacks);
-}
-
-static CUresult finish_node(struct change *change, CUresult result, CUgraphExec executable)
-{
-    uint64_t frame_bytes = change->needs.frame_bytes;
-    if (frame_bytes == 0)
-        return result;
-    change->needs = graphs_needs_of(executable);
-    change->needs.frame_bytes = size_max(change->needs.frame_bytes, frame_bytes);
-    return finish_update(change, result, executable);
-}
-
-CUresult cuGraphExecKernelNodeSetParams(CUgraphExec executable, CUgraphNode node, const CUDA_KERNEL_NODE_PARAMS_v1 *kernel)
-{
-    struct change change;
-    RETURN_ON_ERROR(begin_node(kernel == nullptr ? nullptr : kernel->func, nullptr, &change));
-    return finish_node(&change, cuda()->cuGraphExecKernelNodeSetParams(executable, node, kernel), executable);
-}
-
-CUresult cuGraphExecKernelNodeSetParams_v2(CUgraphExec executable, CUgraphNode node, const CUDA_KERNEL_NODE_PARAMS_v2 *kernel)
-{
-    struct change change;
-    RETURN_ON_ERROR(begin_node(kernel == nullptr ? nullptr : graph_function_of(kernel), nullptr, &change));
-    return finish_node(&change, cuda()->cuGraphExecKernelNodeSetParams_v2(executable, node, kernel), executable);
-}
-
-CUresult cuGraphExecChildGraphNodeSetParams(CUgraphExec executable, CUgraphNode node, CUgraph child)
-{
-    struct change change;
-    RETURN_ON_ERROR(begin_node(nullptr, child, &change));
-    return finish_node(&change, cuda()->cuGraphExecChildGraphNodeSetParams(executable, node, child), executable);
-}
-
-CUresult cuGraphExecNodeSetParams(CUgraphExec executable, CUgraphNode node, CUgraphNodeParams *parameters)
-{
-    bool is_kernel = parameters != nullptr && parameters->type == CU_GRAPH_NODE_TYPE_KERNEL;
-    bool is_child = parameters != nullptr && parameters->type == CU_GRAPH_NODE_TYPE_GRAPH;
-    CUfunction function = is_kernel ? graph_function_of(&parameters->kernel) : nullptr;
-    struct change change;
-    RETURN_ON_ERROR(begin_node(function, is_child ? parameters->graph.graph : nullptr, &change));
-    return finish_node(&change, cuda()->cuGraphExecNodeSetParams(executable, node, parameters), executable);
-}
-
 /* Another thread can get the same handle at once, so it is forgotten beforehand. Only an invalid one makes the driver fail. */
 CUresult cuGraphExecDestroy(CUgraphExec executable)
 {
     graphs_forget(executable);
-    CUresult result = cuda()->cuGraphExecDestroy(executable);
-    return result;
+    return cuda()->cuGraphExecDestroy(executable);
 }

@@ -54,27 +54,27 @@ static void add_child(struct walk *walk, CUgraphNode node)
 }
 
 /* The first version of the parameters is the start of the second, which drivers before 525 lack. */
-static CUresult add_kernel(struct walk *walk, CUgraphNode node)
+static void add_kernel(struct walk *walk, CUgraphNode node)
 {
     CUDA_KERNEL_NODE_PARAMS_v2 kernel = {0};
     if (cuda()->cuGraphKernelNodeGetParams_v2(node, &kernel) != CUDA_SUCCESS)
         cuda()->cuGraphKernelNodeGetParams(node, (CUDA_KERNEL_NODE_PARAMS_v1 *)&kernel);
-    uint64_t frame_bytes = 0;
-    RETURN_ON_ERROR(kernels_find_large_frame(graph_function_of(&kernel), &frame_bytes));
+    uint64_t frame_bytes = kernels_large_frame(kernel.func != nullptr ? kernel.func : (CUfunction)kernel.kern);
     walk->needs->frame_bytes = size_max(walk->needs->frame_bytes, frame_bytes);
-    return CUDA_SUCCESS;
+    walk->needs->kernel_count++;
 }
 
-static CUresult add_node(struct walk *walk, CUgraphNode node)
+static void add_node(struct walk *walk, CUgraphNode node)
 {
     CUgraphNodeType type;
     if (cuda()->cuGraphNodeGetType(node, &type) != CUDA_SUCCESS)
-        return CUDA_SUCCESS;
+        return;
     if (type == CU_GRAPH_NODE_TYPE_MEM_ALLOC)
         add_allocation(walk, node);
     if (type == CU_GRAPH_NODE_TYPE_GRAPH)
         add_child(walk, node);
-    return type == CU_GRAPH_NODE_TYPE_KERNEL ? add_kernel(walk, node) : CUDA_SUCCESS;
+    if (type == CU_GRAPH_NODE_TYPE_KERNEL)
+        add_kernel(walk, node);
 }
 
 static int compare_ranges(const void *first, const void *second)
@@ -109,36 +109,33 @@ static void add_ranges(struct walk *walk)
     }
 }
 
-static CUresult add_graph(struct walk *walk, CUgraph graph)
+static void add_graph(struct walk *walk, CUgraph graph)
 {
     size_t count = 0;
     if (cuda()->cuGraphGetNodes(graph, nullptr, &count) != CUDA_SUCCESS || count == 0)
-        return CUDA_SUCCESS;
+        return;
     CUgraphNode *nodes = (CUgraphNode *)calloc(count, sizeof(CUgraphNode));
     walk->ranges = calloc(count, sizeof *walk->ranges);
     walk->range_count = 0;
-    CUresult result = nodes == nullptr || walk->ranges == nullptr ? CUDA_ERROR_OUT_OF_MEMORY : CUDA_SUCCESS;
-    if (result == CUDA_SUCCESS && cuda()->cuGraphGetNodes(graph, nodes, &count) == CUDA_SUCCESS) {
-        for (size_t i = 0; i < count && result == CUDA_SUCCESS; i++)
-            result = add_node(walk, nodes[i]);
+    if (nodes != nullptr && walk->ranges != nullptr && cuda()->cuGraphGetNodes(graph, nodes, &count) == CUDA_SUCCESS) {
+        for (size_t i = 0; i < count; i++)
+            add_node(walk, nodes[i]);
         add_ranges(walk);
     }
     free(walk->ranges);
     free((void *)nodes);
-    return result;
 }
 
-CUresult graph_needs_find(CUgraph graph, struct graph_needs *needs)
+struct graph_needs graph_needs_find(CUgraph graph)
 {
-    *needs = (struct graph_needs){0};
-    struct walk walk = {.needs = needs};
-    CUresult result = add_graph(&walk, graph);
+    struct graph_needs needs = {0};
+    struct walk walk = {.needs = &needs};
+    add_graph(&walk, graph);
     while (walk.children != nullptr) {
         struct child child = *walk.children;
         free(walk.children);
         walk.children = child.next;
-        if (result == CUDA_SUCCESS)
-            result = add_graph(&walk, child.graph);
+        add_graph(&walk, child.graph);
     }
-    return result;
+    return needs;
 }

@@ -6,17 +6,13 @@
 
 struct graph_needs {
     uint64_t frame_bytes; /* the largest of its kernels, or 0 if the usual stacks suffice */
-    unsigned count;       /* of the GPUs on which it allocates */
+    uint64_t kernel_count;
+    unsigned count; /* of the GPUs on which it allocates */
     struct graph_need {
         CUdevice device;
         uint64_t bytes;
     } on[LIMITS_SLOTS + 1]; /* One more than can have a share, so that the launch fails. */
 };
 
-static inline CUfunction graph_function_of(const CUDA_KERNEL_NODE_PARAMS_v2 *kernel)
-{
-    return kernel->func != nullptr ? kernel->func : (CUfunction)kernel->kern;
-}
-
-/* It loads the graph's kernels, so the only error is a denial. Call it in the relaxed capture mode. */
-CUresult graph_needs_find(CUgraph graph, struct graph_needs *needs);
+/* It loads the graph's kernels. Call it in the relaxed capture mode. */
+struct graph_needs graph_needs_find(CUgraph graph);

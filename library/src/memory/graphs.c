@@ -10,7 +10,6 @@
 #include "share/membership.h"
 #include "usage/books.h"
 #include "usage/caches.h"
-#include "usage/heaps.h"
 #include "usage/releases.h"
 #include "usage/scope.h"
 
@@ -30,11 +29,6 @@ struct upload {
     bool was_undone;
 };
 
-static bool needs_memory(const struct graph_needs *needs)
-{
-    return needs->count > 0 || needs->frame_bytes > 0 || heaps_were_promised();
-}
-
 void graphs_forget(CUgraphExec executable)
 {
     struct entry entry;
@@ -46,7 +40,7 @@ void graphs_forget(CUgraphExec executable)
 bool graphs_remember(CUgraphExec executable, const struct graph_needs *needs)
 {
     graphs_forget(executable);
-    if (!needs_memory(needs) || membership_join() != CUDA_SUCCESS)
+    if ((needs->count == 0 && needs->frame_bytes == 0) || membership_join() != CUDA_SUCCESS)
         return true;
     struct graph_needs *copy = malloc(sizeof *copy);
     if (copy == nullptr)
@@ -55,12 +49,6 @@ bool graphs_remember(CUgraphExec executable, const struct graph_needs *needs)
     has_needy_graphs = true;
     books_add((struct entry){.book = BOOK_GRAPHS, .key = (uintptr_t)executable, .needs = copy});
     return true; /* NOLINT(clang-analyzer-unix.Malloc): the books own the copy */
-}
-
-struct graph_needs graphs_needs_of(CUgraphExec executable)
-{
-    struct entry entry;
-    return has_needy_graphs && books_find(BOOK_GRAPHS, (uintptr_t)executable, &entry) ? *entry.needs : (struct graph_needs){0};
 }
 
 static bool confirm_all(struct upload *upload)
@@ -151,16 +139,10 @@ CUresult graphs_run(CUresult (*run)(CUgraphExec, CUstream), CUgraphExec executab
     RETURN_ON_ERROR(graphs_reserve_stacks(entry.needs, stream, &stacks));
     CUresult result = run_mapped(run, entry.needs, executable, stream);
     bool is_upload = run == cuda()->cuGraphUpload || run == cuda()->cuGraphUpload_ptsz;
-    if (result != CUDA_SUCCESS || is_upload) {
+    if (result != CUDA_SUCCESS || is_upload)
         stacks_cancel(&stacks);
-        return result;
-    }
-    stacks_commit(&stacks);
-    if (!entry.has_run) {
-        entry.has_run = true;
-        books_add(entry);
-        heaps_settle_after_launch(stream);
-    }
+    else
+        stacks_commit(&stacks);
     return result;
 }
 

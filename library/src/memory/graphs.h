@@ -10,7 +10,6 @@ CUresult graphs_run(CUresult (*run)(CUgraphExec, CUstream), CUgraphExec executab
 
 /* Records what an executable graph needs from now on. Returns false without memory. */
 bool graphs_remember(CUgraphExec executable, const struct graph_needs *needs);
-struct graph_needs graphs_needs_of(CUgraphExec executable);
 void graphs_forget(CUgraphExec executable);
 
 /* Does stacks_reserve for a graph's kernels, in the stream's context. */

@@ -3,7 +3,6 @@
 #include "driver/driver.h"
 #include "memory/modules.h"
 #include "system/cancellation.h"
-#include "usage/heaps.h"
 #include "usage/scope.h"
 
 #include <string.h>
@@ -26,43 +25,34 @@ static bool find_frame(CUfunction function, uint64_t *frame_bytes)
     return true;
 }
 
-/* A question about the wrong kind of handle fails, and appears in the driver's error log. So the likely kind comes first. */
-static CUresult load(CUfunction function, uint64_t *frame_bytes)
+/* Returns 0 if the driver cannot tell. A question about the wrong kind of handle fails, and appears in the driver's error log. So
+ * the likely kind comes first. */
+static uint64_t frame_of(CUfunction function)
 {
-    *frame_bytes = 0;
+    uint64_t frame_bytes = 0;
     bool is_kernel = modules_is_kernel(function);
-    if (function == nullptr || (!is_kernel && find_frame(function, frame_bytes)))
-        return CUDA_SUCCESS;
+    if (function == nullptr || (!is_kernel && find_frame(function, &frame_bytes)))
+        return frame_bytes;
     CUfunction loaded = nullptr;
-    CUresult result = modules_get_function(&loaded, (CUkernel)function);
-    if (result == CUDA_ERROR_OUT_OF_MEMORY)
-        return result;
-    if (result == CUDA_SUCCESS || is_kernel)
-        find_frame(result == CUDA_SUCCESS ? loaded : function, frame_bytes);
-    return CUDA_SUCCESS;
+    if (cuda()->cuKernelGetFunction(&loaded, (CUkernel)function) == CUDA_SUCCESS)
+        find_frame(loaded, &frame_bytes);
+    else if (is_kernel)
+        find_frame(function, &frame_bytes);
+    return frame_bytes;
 }
 
 /* Some programs update a graph of a thousand kernels for each token, so the usual answer is remembered. */
-CUresult kernels_find_large_frame(CUfunction function, uint64_t *frame_bytes)
+uint64_t kernels_large_frame(CUfunction function)
 {
-    *frame_bytes = 0;
     uint64_t key = kernels_key(function, nullptr) ^ USUAL_FRAME_KEY;
     if (handles_find(key) != 0)
-        return CUDA_SUCCESS;
+        return 0;
     uint64_t generation = handles_generation();
-    RETURN_ON_ERROR(load(function, frame_bytes));
-    if (*frame_bytes <= USUAL_STACK_BYTES) {
-        *frame_bytes = 0;
-        handles_add(key, false, generation);
-    }
-    return CUDA_SUCCESS;
-}
-
-static CUresult admit(CUfunction function, struct stacks *stacks)
-{
-    uint64_t frame_bytes = 0;
-    RETURN_ON_ERROR(load(function, &frame_bytes));
-    return stacks_reserve(frame_bytes, stacks);
+    uint64_t frame_bytes = frame_of(function);
+    if (frame_bytes > USUAL_STACK_BYTES)
+        return frame_bytes;
+    handles_add(key, false, generation);
+    return 0;
 }
 
 CUresult kernels_begin(CUfunction function, CUstream stream, struct kernel_check *check)
@@ -75,22 +65,21 @@ CUresult kernels_begin(CUfunction function, CUstream stream, struct kernel_check
     *check = (struct kernel_check){.generation = handles_generation(), .stream = stream};
     struct scope scope = scope_enter(stream);
     check->key = scope.context == nullptr ? 0 : key;
-    CUresult result = check->key == 0 ? CUDA_SUCCESS : admit(function, &check->stacks);
+    CUresult result = check->key == 0 ? CUDA_SUCCESS : stacks_reserve(frame_of(function), &check->stacks);
     scope_leave(scope);
     return result;
 }
 
-/* A capture only records the launch, so a kernel that needs larger stacks is checked again. */
+/* A capture only records the launch, so a kernel that may need larger stacks is checked again. */
 CUresult kernels_end(const struct kernel_check *check, CUresult result)
 {
     if (check->key == 0)
         return result;
-    if (result != CUDA_SUCCESS || (check->stacks.growth_bytes > 0 && stream_is_capturing(check->stream))) {
+    if (result != CUDA_SUCCESS || (check->stacks.frame_bytes > USUAL_STACK_BYTES && stream_is_capturing(check->stream))) {
         stacks_cancel(&check->stacks);
         return result;
     }
     stacks_commit(&check->stacks);
-    heaps_settle_after_launch(check->stream);
     handles_add(check->key, false, check->generation);
     return result;
 }

@@ -11,9 +11,11 @@
 /* The pitch of all current GPUs is a multiple of this. */
 enum { PITCH_UNIT_BYTES = 512 };
 
-static bool is_oversubscribed(const struct share *share)
+/* Managed memory is as good an answer as a wait. */
+static CUresult reserve_plain(const struct share *share, uint64_t bytes)
 {
-    return share->limits.resident_bytes < share->limits.memory_bytes;
+    return limits_is_oversubscribed(&share->limits) ? admission_reserve_at_once(share, bytes)
+                                                    : admission_reserve(share, bytes, ALLOW_NOTHING);
 }
 
 static CUresult allocate_managed(const struct share *share, CUdeviceptr *address, size_t bytes, unsigned flags,
@@ -51,10 +53,10 @@ CUresult cuMemAlloc_v2(CUdeviceptr *address, size_t bytes)
 {
     struct share share;
     RETURN_ON_ERROR(share_of_current_context(&share));
-    CUresult result = admission_reserve(&share, bytes, ALLOW_NOTHING);
+    CUresult result = reserve_plain(&share, bytes);
     if (result == CUDA_SUCCESS)
         result = finish_plain(&share, cuda()->cuMemAlloc_v2(address, bytes), address, bytes);
-    if (result == CUDA_ERROR_OUT_OF_MEMORY && is_oversubscribed(&share))
+    if (result == CUDA_ERROR_OUT_OF_MEMORY && limits_is_oversubscribed(&share.limits))
         return allocate_managed(&share, address, bytes, CU_MEM_ATTACH_GLOBAL, true);
     return result;
 }
@@ -65,10 +67,10 @@ CUresult cuMemAllocPitch_v2(CUdeviceptr *address, size_t *pitch, size_t width, s
     RETURN_ON_ERROR(share_of_current_context(&share));
     uint64_t row_bytes = size_round_up(width, PITCH_UNIT_BYTES);
     uint64_t bytes = size_product(row_bytes, height);
-    CUresult result = admission_reserve(&share, bytes, ALLOW_NOTHING);
+    CUresult result = reserve_plain(&share, bytes);
     if (result == CUDA_SUCCESS)
         result = finish_plain(&share, cuda()->cuMemAllocPitch_v2(address, pitch, width, height, element_bytes), address, bytes);
-    if (result == CUDA_ERROR_OUT_OF_MEMORY && is_oversubscribed(&share) && pitch != nullptr) {
+    if (result == CUDA_ERROR_OUT_OF_MEMORY && limits_is_oversubscribed(&share.limits) && pitch != nullptr) {
         *pitch = row_bytes;
         return allocate_managed(&share, address, bytes, CU_MEM_ATTACH_GLOBAL, true);
     }
@@ -82,7 +84,7 @@ CUresult cuMemFree_v2(CUdeviceptr address)
     bool was_booked = books_release(BOOK_ADDRESSES, address, &entry);
     CUresult result = cuda()->cuMemFree_v2(address);
     if (result != CUDA_SUCCESS && was_booked)
-        books_restore(entry);
+        books_add(entry);
     return result;
 }
 
@@ -106,7 +108,7 @@ static CUresult free_async(CUresult (*driver_free)(CUdeviceptr, CUstream), CUdev
     if (result == CUDA_SUCCESS && (was_booked ? entry.counter == COUNTER_RESIDENT : caches_has_graphs()))
         releases_note(stream);
     if (result != CUDA_SUCCESS && was_booked)
-        books_restore(entry);
+        books_add(entry);
     return result;
 }
 

@@ -3,8 +3,5 @@
 
 #include "driver/cuda_types.h"
 
-/* Whether a handle has come from a library, and so is a CUkernel. One that has passed no hook counts as a CUfunction. */
+/* Whether a handle has come from a library, and so is probably a CUkernel. Be prepared for the other kind. */
 bool modules_is_kernel(CUfunction handle);
-
-/* Does what cuKernelGetFunction does, and fails if the data of the kernel's library does not fit. */
-CUresult modules_get_function(CUfunction *function, CUkernel kernel);

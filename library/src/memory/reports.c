@@ -7,7 +7,6 @@
 #include "driver/hooks.h"
 #include "share/ledger.h"
 #include "share/share.h"
-#include "usage/heaps.h"
 #include "usage/totals.h"
 #include "usage/usage.h"
 
@@ -15,15 +14,10 @@
 #define PAGE_BYTES (2 * MIB)
 #define DRIVERS_SHARE_BYTES (4 * MIB)
 
-static bool is_oversubscribed(const struct limits *limits)
-{
-    return limits->resident_bytes < limits->memory_bytes;
-}
-
 /* Only an oversubscribed share can be larger than the GPU. */
 static uint64_t shown_total(const struct limits *limits, uint64_t physical_bytes)
 {
-    return is_oversubscribed(limits) ? limits->memory_bytes : size_min(totals_read(limits), physical_bytes);
+    return limits_is_oversubscribed(limits) ? limits->memory_bytes : size_min(totals_read(limits), physical_bytes);
 }
 
 /* Returns what one allocation can get. A borrower's limit is below its total while others have the memory. An oversubscribed
@@ -32,7 +26,7 @@ static uint64_t shown_free(const struct limits *limits, uint64_t used_bytes, uin
 {
     uint64_t bytes = size_left(limits->memory_bytes, used_bytes);
     uint64_t on_gpu_bytes = size_left(physical_free_bytes, DRIVERS_SHARE_BYTES) / PAGE_BYTES * PAGE_BYTES;
-    return is_oversubscribed(limits) ? bytes : size_min(bytes, on_gpu_bytes);
+    return limits_is_oversubscribed(limits) ? bytes : size_min(bytes, on_gpu_bytes);
 }
 
 CUresult cuDeviceTotalMem_v2(size_t *total, CUdevice device)
@@ -53,7 +47,6 @@ CUresult cuMemGetInfo_v2(size_t *available, size_t *total)
     size_t physical_available = 0;
     size_t physical_total = 0;
     RETURN_ON_ERROR(cuda()->cuMemGetInfo_v2(&physical_available, &physical_total));
-    heaps_settle(&share);
     if (available != nullptr)
         *available = shown_free(&share.limits, usage_read(&share.limits).usage.total_bytes, physical_available);
     if (total != nullptr)

@@ -4,6 +4,9 @@
 #include "usage/admission.h"
 #include "usage/books.h"
 
+/* Programs run new kernels all the time, and few of them survive a denial there. So growth of up to this size is only counted. */
+#define SMALL_GROWTH_BYTES (256 * MIB)
+
 static uint64_t attribute_of(CUdevice device, CUdevice_attribute attribute)
 {
     int value = 0;
@@ -11,32 +14,50 @@ static uint64_t attribute_of(CUdevice device, CUdevice_attribute attribute)
     return value > 0 ? (uint64_t)value : 0;
 }
 
-/* cuda.h does not say whether cuCtxGetLimit shows what a launch has added, so the books have the largest launched frame. */
-static uint64_t stack_bytes_of(CUcontext context)
+static uint64_t limit_bytes(void)
 {
-    size_t limit_bytes = 0;
-    if (cuda()->cuCtxGetLimit(&limit_bytes, CU_LIMIT_STACK_SIZE) != CUDA_SUCCESS)
-        return UINT64_MAX;
-    struct entry entry;
-    return books_find(BOOK_STACKS, (uintptr_t)context, &entry) ? size_max(entry.frame_bytes, limit_bytes) : limit_bytes;
+    size_t bytes = 0;
+    return cuda()->cuCtxGetLimit(&bytes, CU_LIMIT_STACK_SIZE) == CUDA_SUCCESS ? bytes : UINT64_MAX;
+}
+
+static struct entry entry_of(const struct stacks *stacks)
+{
+    struct entry entry = books_entry(&stacks->share, BOOK_STACKS, (uintptr_t)stacks->context, 0);
+    entry.context = stacks->context;
+    books_find(BOOK_STACKS, entry.key, &entry);
+    return entry;
+}
+
+/* A context grows once, however many threads launch such a kernel. So the books have the largest frame that was admitted, also
+ * while its launch is under way. */
+static uint64_t growth_of(void *argument)
+{
+    struct stacks *stacks = argument;
+    stacks->admitted_bytes = entry_of(stacks).frame_bytes;
+    CUdevice device = stacks->share.device;
+    uint64_t threads = attribute_of(device, CU_DEVICE_ATTRIBUTE_MULTIPROCESSOR_COUNT) *
+                       attribute_of(device, CU_DEVICE_ATTRIBUTE_MAX_THREADS_PER_MULTIPROCESSOR);
+    uint64_t bytes = size_product(size_left(stacks->frame_bytes, size_max(stacks->admitted_bytes, limit_bytes())), threads);
+    return bytes > SMALL_GROWTH_BYTES ? bytes : 0;
+}
+
+static void book(const struct stacks *stacks, uint64_t frame_bytes, uint64_t grown_bytes)
+{
+    struct entry entry = entry_of(stacks);
+    entry.frame_bytes = frame_bytes;
+    entry.bytes += grown_bytes;
+    books_add(entry);
 }
 
 CUresult stacks_reserve(uint64_t frame_bytes, struct stacks *stacks)
 {
     *stacks = (struct stacks){.frame_bytes = frame_bytes};
-    if (frame_bytes == 0 || cuda()->cuCtxGetCurrent(&stacks->context) != CUDA_SUCCESS)
-        return CUDA_SUCCESS;
-    uint64_t missing_bytes = size_left(frame_bytes, stack_bytes_of(stacks->context));
-    if (missing_bytes == 0)
+    if (frame_bytes == 0 || cuda()->cuCtxGetCurrent(&stacks->context) != CUDA_SUCCESS || frame_bytes <= limit_bytes())
         return CUDA_SUCCESS;
     RETURN_ON_ERROR(share_of_current_context(&stacks->share));
-    CUdevice device = stacks->share.device;
-    uint64_t threads = attribute_of(device, CU_DEVICE_ATTRIBUTE_MULTIPROCESSOR_COUNT) *
-                       attribute_of(device, CU_DEVICE_ATTRIBUTE_MAX_THREADS_PER_MULTIPROCESSOR);
-    uint64_t bytes = size_product(missing_bytes, threads);
-    RETURN_ON_ERROR(bytes <= SMALL_GROWTH_BYTES ? admission_reserve_small(&stacks->share, bytes)
-                                                : admission_reserve(&stacks->share, bytes, ALLOW_IMMOVABLE));
-    stacks->growth_bytes = bytes;
+    RETURN_ON_ERROR(admission_reserve_growth(&stacks->share, growth_of, stacks, &stacks->growth_bytes));
+    if (stacks->growth_bytes > 0)
+        book(stacks, frame_bytes, 0);
     return CUDA_SUCCESS;
 }
 
@@ -44,25 +65,21 @@ void stacks_commit(const struct stacks *stacks)
 {
     if (stacks->growth_bytes == 0)
         return;
-    struct entry entry = books_entry(&stacks->share, BOOK_STACKS, (uintptr_t)stacks->context, 0);
-    entry.context = stacks->context;
-    books_find(BOOK_STACKS, entry.key, &entry);
-    entry.bytes += stacks->growth_bytes;
-    entry.frame_bytes = size_max(entry.frame_bytes, stacks->frame_bytes);
-    books_add(entry);
+    book(stacks, size_max(stacks->frame_bytes, entry_of(stacks).frame_bytes), stacks->growth_bytes);
     admission_end(&stacks->share, stacks->growth_bytes);
 }
 
 void stacks_cancel(const struct stacks *stacks)
 {
-    if (stacks->growth_bytes > 0)
-        admission_end(&stacks->share, stacks->growth_bytes);
+    if (stacks->growth_bytes == 0)
+        return;
+    book(stacks, stacks->admitted_bytes, 0);
+    admission_end(&stacks->share, stacks->growth_bytes);
 }
 
 void stacks_forget(void)
 {
     CUcontext context = nullptr;
-    struct entry entry;
     cuda()->cuCtxGetCurrent(&context);
-    books_release(BOOK_STACKS, (uintptr_t)context, &entry);
+    books_release(BOOK_STACKS, (uintptr_t)context, &(struct entry){0});
 }

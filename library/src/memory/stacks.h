@@ -8,8 +8,9 @@
 struct stacks {
     struct share share;
     CUcontext context;
-    uint64_t frame_bytes;  /* of one thread */
-    uint64_t growth_bytes; /* of all threads; 0 if the frame needs no larger stacks */
+    uint64_t frame_bytes;    /* of one thread */
+    uint64_t admitted_bytes; /* the context's largest frame before this one */
+    uint64_t growth_bytes;   /* what is reserved for all threads */
 };
 
 /* Reserves what a frame needs in the current context. Small growth is tolerated. Call it in the relaxed capture mode. */

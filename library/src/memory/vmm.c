@@ -35,12 +35,8 @@ CUresult cuMemRetainAllocationHandle(CUmemGenericAllocationHandle *handle, void 
 
 CUresult cuMemRelease(CUmemGenericAllocationHandle handle)
 {
-    struct entry entry;
-    bool was_booked = books_release(BOOK_PHYSICAL, handle, &entry);
-    CUresult result = cuda()->cuMemRelease(handle);
-    if (result != CUDA_SUCCESS && was_booked)
-        books_restore(entry);
-    return result;
+    books_release(BOOK_PHYSICAL, handle, &(struct entry){0});
+    return cuda()->cuMemRelease(handle);
 }
 
 /* Mappings of imported memory get an entry too, so that cuMemUnmap can step over them. */
@@ -52,8 +48,7 @@ CUresult cuMemMap(CUdeviceptr address, size_t bytes, size_t offset, CUmemGeneric
     return CUDA_SUCCESS;
 }
 
-/* A range can consist of several mappings. The entries go first, and are not restored if the driver rejects the range: they
- * matter only while NVML cannot count, and too few of them deny nothing. */
+/* A range can consist of several mappings. */
 CUresult cuMemUnmap(CUdeviceptr address, size_t bytes)
 {
     struct entry entry;

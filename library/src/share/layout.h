@@ -10,7 +10,6 @@
 #define REGISTRY_PATH "/etc/vgpu-manager/registry/socket.sock"
 #define LEDGER_DIR "/etc/vgpu-ledger"
 #define LEDGER_NAME "ledger"
-#define FORMER_LEDGER_PATH "/tmp/.vgpu_lock/vgpu_0.lock"
 #define REAL_DRIVER_NAME "real-libcuda.so.1"
 
 enum {

@@ -52,7 +52,6 @@ static void create_file(void)
     close(directory);
 }
 
-/* A container that 0.11.0 has created lacks the directory, and gets this library if it starts after the upgrade. */
 static int open_file(void)
 {
     int fd = open(LEDGER_PATH, O_RDWR | O_CLOEXEC);
@@ -60,7 +59,7 @@ static int open_file(void)
         create_file();
         fd = open(LEDGER_PATH, O_RDWR | O_CLOEXEC);
     }
-    return fd < 0 && errno == ENOENT ? open(FORMER_LEDGER_PATH, O_RDWR | O_CLOEXEC) : fd;
+    return fd;
 }
 
 /* Returns 0 for an invalid descriptor. */
@@ -200,6 +199,7 @@ void ledger_take_row(void)
     }
     struct ledger_row *row = &ledger()->rows[index];
     row->pid = 0;
+    row->pid_namespace = ledger_pid_namespace();
     clear_counters(row);
     include_row(index);
     ledger()->version = LEDGER_VERSION;
@@ -210,6 +210,15 @@ void ledger_take_row(void)
 struct ledger_row *ledger_own_row(void)
 {
     return row_owner == getpid() ? own_row : nullptr;
+}
+
+uint32_t ledger_pid_namespace(void)
+{
+    const struct ledger_row *row = ledger_own_row();
+    if (row != nullptr)
+        return row->pid_namespace;
+    struct stat status;
+    return stat("/proc/self/ns/pid", &status) == 0 ? (uint32_t)status.st_ino : 0;
 }
 
 void ledger_add(int slot, enum counter counter, uint64_t bytes)

@@ -20,6 +20,7 @@ enum counter {
 
 struct ledger_row {
     _Atomic uint32_t pid; /* as NVML reports it, or 0 if that is unknown */
+    _Atomic uint32_t pid_namespace;
     _Atomic uint64_t bytes[LIMITS_SLOTS][COUNTERS];
 };
 
@@ -31,6 +32,12 @@ struct ledger_reading {
     _Atomic int64_t read_at_ns;
 };
 
+/* What the container knows about the contexts on one GPU. memory/context_size.c explains the fields. */
+struct ledger_contexts {
+    _Atomic uint64_t least_bytes;
+    _Atomic int64_t first_deadline_ns;
+};
+
 /* The version and the rows come first, so that a reader outside the container does not depend on the rest. */
 struct ledger {
     _Atomic uint32_t version; /* 0 until a process has taken a row */
@@ -38,6 +45,7 @@ struct ledger {
     struct ledger_row rows[LEDGER_ROWS];
     struct ledger_reading readings[LIMITS_SLOTS];
     struct account accounts[LIMITS_SLOTS];
+    struct ledger_contexts contexts[LIMITS_SLOTS];
 };
 
 /* Never returns nullptr. If the file is unusable, the process gets a ledger of its own. */
@@ -51,6 +59,9 @@ void ledger_take_row(void);
 
 /* Returns nullptr before ledger_take_row, and in a forked child. */
 struct ledger_row *ledger_own_row(void);
+
+/* Returns a number for this process's PID namespace. */
+uint32_t ledger_pid_namespace(void);
 
 /* These change a counter of the own row, which must exist. */
 void ledger_add(int slot, enum counter counter, uint64_t bytes);

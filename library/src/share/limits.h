@@ -15,6 +15,11 @@ struct limits {
     int ceiling_percent;     /* at least cores_percent, and more with the policy `balance` */
 };
 
+static inline bool limits_is_oversubscribed(const struct limits *limits)
+{
+    return limits->resident_bytes < limits->memory_bytes;
+}
+
 /* Returns nullptr if the file is missing or invalid. Its texts may lack a terminator. */
 const struct limits_file *limits_file(void);
 

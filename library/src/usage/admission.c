@@ -9,21 +9,18 @@
 #include "system/clock.h"
 #include "usage/books.h"
 #include "usage/caches.h"
-#include "usage/heaps.h"
 #include "usage/identity.h"
 #include "usage/releases.h"
 #include "usage/rows.h"
 
-/* dra-plugin does not act on an overrun of this size: docs/operate/overruns.md. */
-#define TOLERATED_BYTES GIB
-
-/* The random waits double up to 64 ms, and take about half a second in all. */
-enum { CONTENDED_ATTEMPTS = 20, MAX_DOUBLINGS = 6 };
-
 /* The driver creates one context at a time, so a dozen workers need seconds. A stopped process delays a denial by this long. */
-#define MAX_TRIAL_WAIT_NS (5 * SECOND_NS)
+#define MAX_WAIT_NS (5 * SECOND_NS)
 #define TRIAL_POLL_NS (10 * MILLISECOND_NS)
 
+/* Each reading takes the driver's global lock, so the random waits between two double, up to 256 ms. */
+enum { MAX_DOUBLINGS = 8 };
+
+/* A request is CONTENDED if only memory that may yet go away is in its way. */
 enum verdict { FITS, CONTENDED, TOO_LARGE };
 
 static const struct usage allowed_excess[] = {
@@ -40,7 +37,6 @@ struct request {
     uint64_t bytes;
     growth_function *growth; /* computes `bytes`, unless it is nullptr */
     void *argument;
-    bool is_beside_trials; /* it has no trial of its own, so it can wait for all of them */
 };
 
 static bool fits(const struct request *request, struct usage usage)
@@ -50,105 +46,92 @@ static bool fits(const struct request *request, struct usage usage)
            usage.total_bytes <= size_sum(limits->memory_bytes, request->excess.total_bytes);
 }
 
-bool admission_fits(const struct limits *limits, struct usage usage, enum allowance allowance)
-{
-    return fits(&(struct request){.share = &(struct share){.limits = *limits}, .excess = allowed_excess[allowance]}, usage);
-}
-
 /* Only a fresh reading may deny. */
-static bool surely_fits(const struct request *request)
+static bool surely_fits(const struct request *request, uint64_t further_bytes)
 {
     struct usage estimate;
-    return usage_estimate(&request->share->limits, &estimate) && fits(request, estimate);
-}
-
-/* The program's signals must not use up the attempts. */
-static void wait_for(int64_t duration_ns)
-{
-    int64_t deadline_ns = clock_now_ns() + duration_ns;
-    for (int64_t left_ns = duration_ns; left_ns > 0; left_ns = deadline_ns - clock_now_ns())
-        clock_sleep_ns(left_ns);
+    return usage_estimate(&request->share->limits, &estimate) && fits(request, usage_plus(estimate, further_bytes));
 }
 
 static bool has_trial(int slot, const struct ledger_row *first)
 {
     const struct ledger_row *end = ledger()->rows + ledger_row_count();
     for (const struct ledger_row *row = first; row < end; row++)
-        if (row_state(row, slot).has_trial)
+        if (row_has_trial(row, slot))
             return true;
     return false;
 }
 
-static void make_pending(const struct request *request)
-{
-    ledger_add(request->share->limits.slot, COUNTER_PENDING, request->bytes);
-    usage_note_request(&request->share->limits, request->bytes);
-}
-
-/* Reads the usage once it fits, or no process from the row `first` on has a trial that it may undo. A trial that ends during the
- * reading may still be in it, so the trials are read before it as well as after. */
-static struct reading read_settled(const struct request *request, const struct ledger_row *first)
+/* Asks NVML whether further bytes fit. A pending request may fail, or be counted twice. A trial of a row from `first` on may be
+ * undone if the share is exceeded. One that ends during the reading may still be in it, so the trials are read before it too. */
+static enum verdict judge(const struct request *request, uint64_t further_bytes, const struct ledger_row *first)
 {
     const struct limits *limits = &request->share->limits;
-    int64_t deadline_ns = clock_now_ns() + MAX_TRIAL_WAIT_NS;
-    /* Each reading takes the driver's global lock, so they become rarer. */
-    for (int64_t poll_ns = TRIAL_POLL_NS;; poll_ns += poll_ns / 2) {
-        bool had_trial = has_trial(limits->slot, first);
-        struct reading reading = usage_read(limits);
-        if (fits(request, reading.usage) || !(had_trial || has_trial(limits->slot, first)) || clock_now_ns() > deadline_ns)
-            return reading;
-        /* The trial may be waiting for this very request to stop being pending. */
-        ledger_subtract(limits->slot, COUNTER_PENDING, request->bytes);
-        wait_for(poll_ns < deadline_ns - clock_now_ns() ? poll_ns : deadline_ns - clock_now_ns());
-        make_pending(request);
+    bool had_trial = has_trial(limits->slot, first);
+    struct reading reading = usage_read(limits);
+    struct usage usage = usage_plus(reading.usage, further_bytes);
+    if (fits(request, usage))
+        return fits(request, usage_plus(usage, reading.pending_bytes)) ? FITS : CONTENDED;
+    bool is_exceeded =
+        !fits(&(struct request){.share = request->share, .excess = allowed_excess[ALLOW_IMMOVABLE]}, reading.usage);
+    return is_exceeded && (had_trial || has_trial(limits->slot, first)) ? CONTENDED : TOO_LARGE;
+}
+
+/* A request becomes pending only if it seems to fit, so that one which is too large is in no other's way. */
+static enum verdict claim(const struct request *request)
+{
+    const struct limits *limits = &request->share->limits;
+    uint64_t margin_bytes = ESTIMATE_MARGIN_BYTES;
+    if (!surely_fits(request, size_sum(request->bytes, margin_bytes))) {
+        enum verdict verdict = judge(request, request->bytes, ledger()->rows);
+        if (verdict != FITS)
+            return verdict;
+        margin_bytes = 0;
     }
-}
-
-/* The request stays pending only if it fits. */
-static enum verdict attempt(const struct request *request)
-{
-    const struct limits *limits = &request->share->limits;
-    make_pending(request);
-    if (surely_fits(request))
-        return FITS;
-    struct reading reading = read_settled(request, ledger()->rows);
-    if (fits(request, usage_plus(reading.usage, size_max(reading.pending_bytes, request->bytes))))
+    ledger_add(limits->slot, COUNTER_PENDING, request->bytes);
+    usage_note_request(limits, request->bytes);
+    if (surely_fits(request, margin_bytes) || judge(request, 0, ledger()->rows) == FITS)
         return FITS;
     ledger_subtract(limits->slot, COUNTER_PENDING, request->bytes);
-    return fits(request, usage_plus(reading.usage, request->bytes)) ? CONTENDED : TOO_LARGE;
+    return CONTENDED;
 }
 
-/* If only other pending requests are in the way, they may be denied or counted twice, so it is worth waiting for them. */
-static bool contend(enum verdict (*judge)(const struct request *), const struct request *request)
-{
-    for (unsigned i = 0; i < CONTENDED_ATTEMPTS; i++) {
-        enum verdict verdict = judge(request);
-        if (verdict != CONTENDED)
-            return verdict == FITS;
-        wait_for(clock_random(MILLISECOND_NS << size_min(i, MAX_DOUBLINGS)));
-    }
-    return false;
-}
-
-static bool try_to_reserve(struct request *request)
+/* Another thread can make the same thing grow meanwhile, and the request is then smaller. */
+static enum verdict attempt(struct request *request)
 {
     if (request->growth != nullptr)
         request->bytes = request->growth(request->argument);
     if (request->bytes == 0)
-        return true;
-    if (request->bytes > request->share->limits.memory_bytes)
-        return false;
+        return FITS;
     identity_ensure(request->share);
-    return contend(attempt, request);
+    enum verdict verdict = claim(request);
+    bool has_shrunk = verdict == TOO_LARGE && request->growth != nullptr && request->growth(request->argument) < request->bytes;
+    return has_shrunk ? CONTENDED : verdict;
 }
 
 /* Of several trials that do not fit together, the one in the last row is undone first. The others then measure again. */
-static enum verdict measure(const struct request *request)
+static enum verdict measure(struct request *request)
 {
-    struct reading reading = read_settled(request, request->is_beside_trials ? ledger()->rows : ledger_own_row() + 1);
-    if (fits(request, usage_plus(reading.usage, reading.pending_bytes)))
-        return FITS;
-    return fits(request, reading.usage) ? CONTENDED : TOO_LARGE;
+    return judge(request, 0, ledger_own_row() + 1);
+}
+
+static bool contend(enum verdict (*decide)(struct request *), struct request *request)
+{
+    enum verdict verdict = decide(request);
+    int64_t deadline_ns = verdict == CONTENDED ? clock_now_ns() + MAX_WAIT_NS : 0;
+    for (unsigned round = 0; verdict == CONTENDED; round++) {
+        int64_t left_ns = deadline_ns - clock_now_ns();
+        if (left_ns <= 0)
+            break;
+        clock_sleep_ns(size_min(clock_random(MILLISECOND_NS << size_min(round, MAX_DOUBLINGS)), left_ns));
+        verdict = decide(request);
+    }
+    return verdict == FITS;
+}
+
+static bool try_to_reserve(struct request *request)
+{
+    return contend(attempt, request);
 }
 
 static bool fits_now(struct request *request)
@@ -171,10 +154,9 @@ static bool make_room(const struct share *share, const struct releases *releases
     CUstreamCaptureMode mode = capture_relax();
     bool has_collected = releases_collect(releases);
     bool has_trimmed = caches_trim(share);
-    bool has_settled = heaps_settle(share);
     bool has_corrected = books_remove_if(is_freed_managed_memory, nullptr);
     capture_restore(mode);
-    return has_collected || has_trimmed || has_settled || has_corrected;
+    return has_collected || has_trimmed || has_corrected;
 }
 
 /* Programs probe for the largest size by failing, so a request that would not fit even without the caches waits for nothing. */
@@ -213,6 +195,12 @@ CUresult admission_reserve(const struct share *share, uint64_t bytes, enum allow
     return reserve(&(struct request){.share = share, .excess = allowed_excess[allowance], .bytes = bytes});
 }
 
+CUresult admission_reserve_at_once(const struct share *share, uint64_t bytes)
+{
+    RETURN_ON_ERROR(registration_repeat(limits_file()));
+    return attempt(&(struct request){.share = share, .bytes = bytes}) == FITS ? CUDA_SUCCESS : CUDA_ERROR_OUT_OF_MEMORY;
+}
+
 CUresult admission_reserve_growth(const struct share *share, growth_function *growth, void *argument, uint64_t *bytes)
 {
     struct request request = {.share = share, .excess = allowed_excess[ALLOW_IMMOVABLE], .growth = growth, .argument = argument};
@@ -238,9 +226,9 @@ void admission_end_trial(const struct share *share)
 
 void admission_await_trials(const struct share *share)
 {
-    int64_t deadline_ns = clock_now_ns() + MAX_TRIAL_WAIT_NS;
+    int64_t deadline_ns = clock_now_ns() + MAX_WAIT_NS;
     while (has_trial(share->limits.slot, ledger()->rows) && clock_now_ns() <= deadline_ns)
-        wait_for(TRIAL_POLL_NS);
+        clock_sleep_ns(TRIAL_POLL_NS);
 }
 
 static bool confirm(struct request request, uint64_t most_bytes)
@@ -249,7 +237,7 @@ static bool confirm(struct request request, uint64_t most_bytes)
     identity_ensure(share);
     usage_note_request(&share->limits, most_bytes);
     bool is_bounded = most_bytes < share->limits.memory_bytes;
-    if ((is_bounded && surely_fits(&request)) || fits_now(&request))
+    if ((is_bounded && surely_fits(&request, ESTIMATE_MARGIN_BYTES)) || fits_now(&request))
         return true;
     struct releases releases = releases_so_far(share->device);
     return make_room(share, &releases) && fits_now(&request);
@@ -260,48 +248,26 @@ bool admission_confirm(const struct share *share, uint64_t most_bytes, enum allo
     return confirm((struct request){.share = share, .excess = allowed_excess[allowance]}, most_bytes);
 }
 
-struct usage admission_overrun(const struct share *share)
+/* A share that is beyond the tolerance already, such as that of a borrower that was told to stop, may need another kernel to save
+ * its work. */
+static uint64_t excess_for_code(uint64_t used_bytes, uint64_t limit_bytes)
 {
-    if (surely_fits(&(struct request){.share = share}))
-        return (struct usage){0};
-    identity_ensure(share);
+    uint64_t overrun_bytes = size_left(used_bytes, limit_bytes);
+    return size_sum(overrun_bytes > TOLERATED_BYTES ? overrun_bytes : 0, TOLERATED_BYTES);
+}
+
+struct usage admission_excess_for_code(const struct share *share)
+{
+    if (surely_fits(&(struct request){.share = share, .excess = allowed_excess[ALLOW_TOLERATED]}, 0))
+        return allowed_excess[ALLOW_TOLERATED];
     struct usage usage = usage_read(&share->limits).usage;
-    return (struct usage){size_left(usage.resident_bytes, share->limits.resident_bytes),
-                          size_left(usage.total_bytes, share->limits.memory_bytes)};
+    return (struct usage){excess_for_code(usage.resident_bytes, share->limits.resident_bytes),
+                          excess_for_code(usage.total_bytes, share->limits.memory_bytes)};
 }
 
-/* Small growth never takes a share beyond what dra-plugin tolerates. One that is beyond it already, such as a borrower's that was
- * told to stop, may need another kernel to save its work. */
-static uint64_t excess_after_load(uint64_t overrun_bytes)
+bool admission_confirm_code(const struct share *share, struct usage excess)
 {
-    uint64_t bytes = size_sum(overrun_bytes, SMALL_GROWTH_BYTES);
-    return overrun_bytes > TOLERATED_BYTES ? bytes : size_min(bytes, TOLERATED_BYTES);
-}
-
-static bool confirm_load(struct request request, struct usage overrun_before)
-{
-    request.excess = (struct usage){size_max(excess_after_load(overrun_before.resident_bytes), TOLERATED_BYTES),
-                                    excess_after_load(overrun_before.total_bytes)};
-    heaps_settle(request.share);
-    return confirm(request, UINT64_MAX);
-}
-
-bool admission_confirm_load(const struct share *share, struct usage overrun_before)
-{
-    return confirm_load((struct request){.share = share}, overrun_before);
-}
-
-bool admission_confirm_lazy_load(const struct share *share, struct usage overrun_before)
-{
-    return confirm_load((struct request){.share = share, .is_beside_trials = true}, overrun_before);
-}
-
-CUresult admission_reserve_small(const struct share *share, uint64_t bytes)
-{
-    struct usage overrun = admission_overrun(share);
-    struct usage excess = {size_max(excess_after_load(overrun.resident_bytes), TOLERATED_BYTES),
-                           size_max(excess_after_load(overrun.total_bytes), TOLERATED_BYTES)};
-    return reserve(&(struct request){.share = share, .excess = excess, .bytes = bytes});
+    return confirm((struct request){.share = share, .excess = excess}, UINT64_MAX);
 }
 
 bool admission_give_back(const struct share *share)

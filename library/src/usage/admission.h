@@ -9,8 +9,8 @@
 #include "share/share.h"
 #include "usage/usage.h"
 
-/* Programs load code all the time, and few of them survive a denial there. So growth of up to this size may exceed the share. */
-#define SMALL_GROWTH_BYTES (256 * MIB)
+/* dra-plugin does not act on an overrun of this size: docs/operate/overruns.md. */
+#define TOLERATED_BYTES GIB
 
 /* How far a kind of memory may exceed the limits. */
 enum allowance {
@@ -18,20 +18,18 @@ enum allowance {
     ALLOW_MANAGED,   /* only the whole share counts */
     ALLOW_IMMOVABLE, /* what cannot become managed may exceed the resident part, which plain memory fills first */
     ALLOW_POOL_STEP, /* the same, and a pool grows in steps, so its last one may exceed the share */
-    ALLOW_TOLERATED, /* a first context: a process that only queries the GPU must start in a full share */
+    ALLOW_TOLERATED, /* what few programs can do without, even in a full share: a first context, and code */
 };
-
-bool admission_fits(const struct limits *limits, struct usage usage, enum allowance allowance);
 
 /* After a success, call the driver, add the entry to the books, and then call admission_end with the same size. Before a denial,
  * this trims the process's caches, and waits for the work that holds them. */
 CUresult admission_reserve(const struct share *share, uint64_t bytes, enum allowance allowance);
 void admission_end(const struct share *share, uint64_t bytes);
 
-/* Reserves up to SMALL_GROWTH_BYTES that a kernel needs. Like its code, they may add to an overrun. */
-CUresult admission_reserve_small(const struct share *share, uint64_t bytes);
+/* Reserves plain memory within the resident part of an oversubscribed share. It neither trims nor waits. */
+CUresult admission_reserve_at_once(const struct share *share, uint64_t bytes);
 
-/* Reserves what a cache must grow by. `growth` is called again after the caches were trimmed, and its last result is `*bytes`. */
+/* Reserves what a cache or the stacks must grow by. `growth` is called for each attempt, and its last result is `*bytes`. */
 typedef uint64_t growth_function(void *argument);
 CUresult admission_reserve_growth(const struct share *share, growth_function *growth, void *argument, uint64_t *bytes);
 
@@ -47,12 +45,9 @@ void admission_await_trials(const struct share *share);
  * work of the GPU, because the memory is beyond the share meanwhile. */
 bool admission_confirm(const struct share *share, uint64_t most_bytes, enum allowance allowance);
 
-/* Loading code is judged by what it adds to the overrun, which no admitted request of another thread or process does. */
-struct usage admission_overrun(const struct share *share);
-bool admission_confirm_load(const struct share *share, struct usage overrun_before);
-
-/* The same for code that cannot be unloaded. That is no trial, so it waits for all trials, also those of the own process. */
-bool admission_confirm_lazy_load(const struct share *share, struct usage overrun_before);
+/* Ask how far code may exceed the limits before you load it, and confirm the load with that answer. */
+struct usage admission_excess_for_code(const struct share *share);
+bool admission_confirm_code(const struct share *share, struct usage excess);
 
 /* Trims and waits until the usage fits, after a cache's growth was denied. Returns whether it does. */
 bool admission_give_back(const struct share *share);

@@ -116,14 +116,6 @@ bool books_release(enum book book, uint64_t key, struct entry *released)
     return is_found;
 }
 
-void books_restore(struct entry released)
-{
-    if (released.references == 0)
-        books_add(released);
-    else
-        books_retain(released.book, released.key);
-}
-
 bool books_has_any(entry_test *test, const void *argument)
 {
     if (!lock_books())

@@ -1,7 +1,7 @@
 /* What this process's live addresses and handles stand for. The bytes of each entry are in a counter of the process's row.
  *
- * Remove an entry before the driver frees its object, and add it again if that fails: another thread can get the same address at
- * once. In a forked child, the books appear empty.
+ * Remove an entry before the driver frees its object: another thread can get the same address at once. If the driver then fails,
+ * only managed memory needs its entry back, because NVML counts all other. In a forked child, the books appear empty.
  */
 #pragma once
 
@@ -14,15 +14,10 @@ enum book {
     BOOK_ARRAYS,
     BOOK_CONTEXTS,
     BOOK_GRAPHS,
-    BOOK_HEAPS,            /* by context and limit */
     BOOK_KERNELS,          /* the handles that are a CUkernel */
-    BOOK_LOADED,           /* the modules and libraries that may be in BOOK_LOADS */
-    BOOK_LOADS,            /* those whose data was measured, by handle and context */
     BOOK_MAPPINGS,         /* of cuMemMap, by address */
-    BOOK_MODULES,          /* those of libraries */
     BOOK_PHYSICAL,         /* the handles of cuMemCreate */
     BOOK_PRIMARY_CONTEXTS, /* by device */
-    BOOK_PROMISES,         /* the heaps that NVML does not list yet */
     BOOK_STACKS,           /* by context */
 };
 
@@ -41,28 +36,11 @@ struct entry {
             CUmemGenericAllocationHandle handle;
             uint64_t bytes;
         } mapping;
-        struct {
-            const void *owner;
-            unsigned stage;
-            bool was_denied;
-            struct usage overrun; /* before it was loaded */
-        } load;
         bool is_primary;
-        struct {
-            struct graph_needs *needs;
-            bool has_run;
-        };
-        CUlibrary library;
-        int64_t unexplained_bytes; /* of the process, before the promise */
+        void *needs; /* of a graph */
         uint64_t frame_bytes;
     };
 };
-
-/* Returns one key for a handle in a context. The odd factor spreads the context's bits, so that two pairs hardly ever collide. */
-static inline uint64_t books_key_in(CUcontext context, const void *handle)
-{
-    return (uintptr_t)handle + (uintptr_t)context * UINT64_C(0xD6E8FEB86659FD93);
-}
 
 /* Returns an entry for resident memory that ends with the current context. */
 struct entry books_entry(const struct share *share, enum book book, uint64_t key, uint64_t bytes);
@@ -75,9 +53,8 @@ bool books_find(enum book book, uint64_t key, struct entry *found);
 /* Adds a reference to an entry. Returns false if there is none. */
 bool books_retain(enum book book, uint64_t key);
 
-/* Drops a reference, and the entry with its last one. books_restore undoes that. */
+/* Drops a reference, and the entry with its last one. */
 bool books_release(enum book book, uint64_t key, struct entry *released);
-void books_restore(struct entry released);
 
 /* These visit all entries, so they are slow. The test runs under the books' lock, and may call the driver only for
  * books_remove_if, which returns whether it removed any. */

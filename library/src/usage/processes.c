@@ -57,7 +57,7 @@ bool processes_has(struct processes processes, unsigned pid)
 uint64_t processes_bytes_of(struct processes processes, unsigned pid)
 {
     uint64_t bytes = 0;
-    for (unsigned i = 0; i < processes.count; i++)
+    for (unsigned i = 0; i < processes.count && pid != 0; i++)
         if (processes.entries[i].pid == pid)
             bytes = size_sum(bytes, processes.entries[i].usedGpuMemory);
     return bytes;
@@ -66,7 +66,7 @@ uint64_t processes_bytes_of(struct processes processes, unsigned pid)
 uint64_t processes_take(struct processes processes, unsigned pid)
 {
     uint64_t bytes = processes_bytes_of(processes, pid);
-    for (unsigned i = 0; i < processes.count; i++)
+    for (unsigned i = 0; i < processes.count && bytes > 0; i++)
         if (processes.entries[i].pid == pid)
             processes.entries[i].usedGpuMemory = 0;
     return bytes;

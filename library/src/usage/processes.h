@@ -16,6 +16,8 @@ struct processes processes_list(const char *uuid);
 void processes_free(struct processes processes);
 
 bool processes_has(struct processes processes, unsigned pid);
+
+/* The PID 0 stands for an unknown one, and has no memory. */
 uint64_t processes_bytes_of(struct processes processes, unsigned pid);
 
 /* Returns the memory of a process and erases it, so that it is counted once. */

@@ -16,13 +16,14 @@
 
 enum { MARKS = 128 };
 
-/* An event behind the last release of one stream. */
+/* An event behind the last release of one stream. Destroying an event can block behind a collective that waits for a peer, so a
+ * mark whose release has ended keeps its event for the next. */
 struct mark {
     CUcontext context; /* nullptr if the mark is free */
     CUevent event;
     CUstream stream;
     pthread_t thread; /* which tells the per-thread streams apart */
-    uint64_t number;
+    uint64_t number;  /* 0 once the release has ended */
     CUdevice device;
     bool is_awaited; /* It stays where it is, so that a busy stream cannot prolong a wait. */
 };
@@ -53,13 +54,18 @@ static CUevent take_event(const struct mark *new)
 {
     if (!lock_marks())
         return nullptr;
-    CUevent event = nullptr;
-    for (struct mark *mark = marks; mark < marks + MARKS && event == nullptr; mark++) {
-        if (is_in_same_stream(mark, new) && !mark->is_awaited) {
-            event = mark->event;
-            *mark = (struct mark){0};
+    struct mark *found = nullptr;
+    for (struct mark *mark = marks; mark < marks + MARKS; mark++) {
+        if (mark->context == new->context && mark->number == 0) {
+            found = mark;
+        } else if (is_in_same_stream(mark, new) && !mark->is_awaited) {
+            found = mark;
+            break;
         }
     }
+    CUevent event = found == nullptr ? nullptr : found->event;
+    if (found != nullptr)
+        *found = (struct mark){0};
     unlock_marks();
     return event;
 }
@@ -71,26 +77,21 @@ static bool is_alive(const struct mark *mark)
     return books_find(BOOK_CONTEXTS, (uintptr_t)mark->context, &entry) && (!entry.is_primary || driver_has_primary(mark->device));
 }
 
-static void drop(struct mark *mark)
-{
-    if (mark->context != nullptr && is_alive(mark))
-        cuda()->cuEventDestroy_v2(mark->event);
-    *mark = (struct mark){0};
-}
-
 /* It replaces a free mark, or else the oldest. */
 static void add(struct mark new)
 {
     if (!lock_marks())
         return;
     struct mark *oldest = marks;
-    for (struct mark *mark = marks; mark < marks + MARKS && oldest->number != 0; mark++)
-        if (mark->number < oldest->number)
+    for (struct mark *mark = marks; mark < marks + MARKS && oldest->context != nullptr; mark++)
+        if (mark->context == nullptr || mark->number < oldest->number)
             oldest = mark;
-    drop(oldest);
+    struct mark replaced = *oldest;
     new.number = ++last_number;
     *oldest = new;
     unlock_marks();
+    if (replaced.context != nullptr && is_alive(&replaced))
+        cuda()->cuEventDestroy_v2(replaced.event);
 }
 
 static void record(CUcontext context, CUstream stream)
@@ -120,7 +121,7 @@ void releases_note(CUstream stream)
 
 static bool is_one_of(const struct releases *releases, const struct mark *mark)
 {
-    return mark->context != nullptr && mark->device == releases->device && mark->number <= releases->last_number;
+    return mark->number != 0 && mark->device == releases->device && mark->number <= releases->last_number;
 }
 
 struct releases releases_so_far(CUdevice device)
@@ -155,7 +156,7 @@ bool releases_collect(const struct releases *releases)
     bool has_collected = false;
     for (struct mark *mark = marks; mark < marks + MARKS; mark++) {
         if (is_one_of(releases, mark) && has_ended(mark)) {
-            drop(mark);
+            mark->number = 0;
             has_collected = true;
         }
     }

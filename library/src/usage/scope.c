@@ -36,12 +36,3 @@ void scope_leave(struct scope scope)
         cuda()->cuCtxPopCurrent_v2(&scope.context);
     capture_restore(scope.mode);
 }
-
-CUcontext scope_current_owner(void)
-{
-    CUcontext context = nullptr;
-    struct entry entry;
-    if (cuda()->cuCtxGetCurrent(&context) != CUDA_SUCCESS || context == nullptr)
-        return nullptr;
-    return find_booked(nullptr, context, &entry) ? entry.context : context;
-}

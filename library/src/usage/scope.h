@@ -13,6 +13,3 @@ struct scope {
 /* A green context is represented by its GPU's primary context, which holds its modules and stacks. */
 struct scope scope_enter(CUstream stream);
 void scope_leave(struct scope scope);
-
-/* Returns the current context, or the one that represents it, or nullptr. */
-CUcontext scope_current_owner(void);

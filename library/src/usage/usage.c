@@ -37,38 +37,26 @@ static uint64_t recorded_bytes(struct processes processes)
     return bytes;
 }
 
-/* NVML lists every process that has a context, unless a checkpoint has moved all its memory to the host. */
-static bool is_checkpointed(unsigned pid, struct row_state state, struct processes processes)
+/* NVML may name processes by the caller's PID namespace, and omit the others. So a PID from another one means nothing here. */
+static unsigned pid_of(const struct ledger_row *row, uint32_t pid_namespace)
 {
-    return pid != 0 && state.has_context && !processes.has_failed && !processes_has(processes, pid);
+    return row->pid_namespace == pid_namespace ? row->pid : 0;
 }
 
-/* Returns what the processes that NVML does not list have counted themselves. */
-static uint64_t unidentified_bytes(int slot, struct processes processes)
-{
-    uint64_t bytes = 0;
-    unsigned count = ledger_row_count();
-    for (unsigned index = 0; index < count; index++) {
-        const struct ledger_row *row = &ledger()->rows[index];
-        unsigned pid = row->pid;
-        struct row_state state = row_state(row, slot);
-        if ((pid == 0 || processes_bytes_of(processes, pid) == 0) && !is_checkpointed(pid, state, processes))
-            bytes = size_sum(bytes, state.bytes);
-    }
-    return bytes;
-}
-
-/* Two rows can have one PID, as when a forked child keeps the row of a process that has called exec. */
+/* A process that NVML does not list counts with its own sum. Two rows can have one PID, as when a forked child keeps the row of a
+ * process that has called exec. */
 static uint64_t resident_bytes(int slot, struct processes processes)
 {
-    uint64_t unidentified = unidentified_bytes(slot, processes);
+    uint32_t pid_namespace = ledger_pid_namespace();
+    const struct ledger_row *rows = ledger()->rows;
+    const struct ledger_row *end = rows + ledger_row_count();
+    uint64_t unidentified = 0;
+    for (const struct ledger_row *row = rows; row < end; row++)
+        if (processes_bytes_of(processes, pid_of(row, pid_namespace)) == 0)
+            unidentified = size_sum(unidentified, row_bytes(row, slot));
     uint64_t identified = 0;
-    unsigned count = ledger_row_count();
-    for (unsigned index = 0; index < count; index++) {
-        unsigned pid = ledger()->rows[index].pid;
-        if (pid != 0)
-            identified = size_sum(identified, processes_take(processes, pid));
-    }
+    for (const struct ledger_row *row = rows; row < end; row++)
+        identified = size_sum(identified, processes_take(processes, pid_of(row, pid_namespace)));
     /* The recorded processes may be the unidentified ones, so a sum could count them twice. */
     return size_sum(identified, size_max(unidentified, recorded_bytes(processes)));
 }
@@ -98,6 +86,16 @@ struct reading usage_read(const struct limits *limits)
     return (struct reading){usage, pending_bytes};
 }
 
+uint64_t usage_unbooked_bytes(const struct limits *limits)
+{
+    DEFER_CANCELLATION();
+    const struct ledger_row *row = ledger_own_row();
+    struct processes processes = processes_list(limits->uuid);
+    uint64_t listed_bytes = processes_bytes_of(processes, row->pid);
+    processes_free(processes);
+    return size_left(listed_bytes, row_bytes(row, limits->slot));
+}
+
 void usage_note_request(const struct limits *limits, uint64_t bytes)
 {
     /* More than the share has the same effect as the share, and could wrap around. */
@@ -122,6 +120,5 @@ struct usage usage_last_estimate(const struct limits *limits)
     uint64_t resident_base_bytes = shared->resident_base_bytes;
     uint64_t total_base_bytes = shared->total_base_bytes;
     uint64_t requested_bytes = shared->requested_bytes;
-    struct usage estimate = {resident_base_bytes + requested_bytes, total_base_bytes + requested_bytes};
-    return usage_plus(estimate, ESTIMATE_MARGIN_BYTES);
+    return (struct usage){resident_base_bytes + requested_bytes, total_base_bytes + requested_bytes};
 }

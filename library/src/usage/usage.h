@@ -8,7 +8,7 @@
 #include "share/limits.h"
 #include "system/sizes.h"
 
-/* What an estimate adds for memory that it has not seen. */
+/* What to add to an estimate for memory that it has not seen. */
 #define ESTIMATE_MARGIN_BYTES (256 * MIB)
 
 struct usage {
@@ -29,11 +29,13 @@ static inline struct usage usage_plus(struct usage usage, uint64_t bytes)
 /* Asks NVML. */
 struct reading usage_read(const struct limits *limits);
 
+/* Returns what NVML lists for this process beyond its own sum, or 0 if it does not list the process. */
+uint64_t usage_unbooked_bytes(const struct limits *limits);
+
 /* Adds to the estimate of all processes. Call it after the bytes are pending in the ledger, or allocated. */
 void usage_note_request(const struct limits *limits, uint64_t bytes);
 
-/* Gives an upper bound without asking NVML: the last reading, plus all requests since. Returns false if that reading is too old.
- */
+/* Gives the last reading plus all requests since, without asking NVML. Returns false if that reading is too old. */
 bool usage_estimate(const struct limits *limits, struct usage *usage);
 
 /* Returns the same sum, however old the reading is. */

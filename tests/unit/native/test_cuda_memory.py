@@ -103,6 +103,26 @@ def test_heap_is_allocated_by_the_first_launch_that_uses_it_and_is_then_fixed(ru
     assert run(scenario, quirk) == [expected, 1]
 
 
+def test_device_runtime_takes_its_memory_with_its_first_module_and_keeps_it(run):
+    scenario = """
+        steps = [taken(call("cuCtxSetLimit", 4, 2048 + 102_400))]
+        module = get("cuModuleLoadData", ptx(body="call cudaLaunchDevice;"))
+        steps + [taken(), taken(call("cuModuleUnload", module))]
+    """
+
+    assert run(scenario) == [0, 900, 900]
+
+
+def test_executable_graphs_take_memory_until_they_are_destroyed(run):
+    scenario = """
+        function = function_of(ptx())
+        graph = record(lambda stream: [launch(function, stream) for _ in range(1000)])
+        taken(made := [instantiate(graph) for _ in range(20)]), taken([call("cuGraphExecDestroy", each) for each in made])
+    """
+
+    assert run(scenario) == [166, 0]
+
+
 @pytest.mark.parametrize(("mode", "first_mib"), [("LAZY", 0), ("EAGER", 512)])
 def test_library_has_its_data_from_its_first_launch_until_it_is_unloaded(run, mode, first_mib):
     scenario = """

@@ -11,7 +11,7 @@ import shutil
 import subprocess
 import sys
 import textwrap
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -146,9 +146,9 @@ class Container:
         output, errors = process.communicate()
         return subprocess.CompletedProcess(command, process.returncode, output, errors)
 
-    def start(self, code: str = "start()", **env: str) -> Program:
+    def start(self, code: str = "start()", *, wrapper: Sequence[str] = (), **env: str) -> Program:
         """Starts a CUDA program, which by default initializes CUDA and makes the first GPU's primary context current."""
-        program = Program(self.popen(sys.executable, "-SPB", Path(__file__).with_name("program.py"), **env))
+        program = Program(self.popen(*wrapper, sys.executable, "-SPB", Path(__file__).with_name("program.py"), **env))
         program(code)
         return program
 

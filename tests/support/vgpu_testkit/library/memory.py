@@ -102,3 +102,17 @@ HELPERS = """
     def launch_graph(graph, stream=0):
         return error(call, "cuGraphLaunch", graph, stream)
 """
+
+
+def stops_in(function: str) -> str:
+    """Returns the source of a library to preload. With $STOPS, a process creates /arrived and stops in this function."""
+    return f"""
+        #include <fcntl.h>
+        #include <stdlib.h>
+        #include <string.h>
+        #include <unistd.h>
+        void observe_driver_call(const char *name) {{
+            if (strcmp(name, "{function}") == 0 && getenv("STOPS") != NULL && creat("/arrived", 0666) >= 0)
+                pause();
+        }}
+    """

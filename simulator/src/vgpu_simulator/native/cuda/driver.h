@@ -32,6 +32,8 @@ struct CUctx_st {
     uint64_t bytes;                           /* 0 for a green context */
     uint64_t stack_bytes, extra_stacks_bytes; /* of one thread, and what all threads take beyond the default */
     uint64_t extra_heap_bytes;
+    uint64_t extra_launches, runtime_bytes; /* the device runtime's pending launches beyond the default, and their memory */
+    uint64_t executables_bytes;
     uint64_t stack_limit, heap_limit; /* what cuCtxGetLimit returns */
     bool is_heap_fixed;
 };
@@ -127,6 +129,9 @@ CUcontext context_owner(CUcontext context); /* of its modules and stacks: the pr
 
 /* context_limits.c */
 CUresult context_allocate_heap(CUcontext context);
+CUresult context_load_device_runtime(CUcontext context);
+CUresult context_count_graphs(CUcontext context, int64_t bytes); /* of executable graphs that begin or end */
+void context_end_limits(CUcontext context);
 CUresult context_fit_frame(CUcontext context, uint64_t frame_bytes);
 CUresult context_prepare_launch(CUcontext context, const struct CUgraphNode_st *launch);
 

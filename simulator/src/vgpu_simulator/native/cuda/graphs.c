@@ -3,10 +3,14 @@
  * An allocation gets its address when its node is added, and its memory at the upload or launch. It may get the address of one
  * that the graph has freed, which the quirk "graph-addresses-never-reused" prevents. Source: the CUDA Programming Guide, "Graph
  * Memory Nodes". The stacks of its kernels grow at the launch, or at the instantiation with the quirk "stacks-grow-early".
+ *
+ * An executable graph takes 8.3 MiB for 1,000 kernels. Source: observed with NVIDIA's user-mode driver.
  */
 #include "driver.h"
 
 #include <string.h>
+
+enum { KERNEL_NODE_BYTES = 8704 };
 
 struct CUgraph_st {
     CUgraphNode first, last;
@@ -14,6 +18,9 @@ struct CUgraph_st {
 };
 
 struct CUgraphExec_st {
+    CUcontext context;
+    unsigned long long context_id;
+    int64_t bytes;
     bool frees_at_launch;
     size_t count;
     struct CUgraphNode_st steps[];
@@ -193,7 +200,14 @@ static CUresult fit_frames(CUgraphExec executable, CUcontext context)
 EXPORT CUresult cuGraphInstantiateWithFlags(CUgraphExec *executable, CUgraph graph, unsigned long long flags)
 {
     ENTER_CONTEXT(executable != NULL && object_exists(GRAPH, graph));
-    *executable = new_executable(graph);
+    CUgraphExec made = new_executable(graph);
+    made->context = context_owner(current_context());
+    made->context_id = made->context->id;
+    for (size_t i = 0; i < made->count; i++)
+        made->bytes += made->steps[i].type == CU_GRAPH_NODE_TYPE_KERNEL ? KERNEL_NODE_BYTES : 0;
+    if (context_count_graphs(made->context, made->bytes) != CUDA_SUCCESS)
+        return object_free(EXECUTABLE, made), CUDA_ERROR_OUT_OF_MEMORY;
+    *executable = made;
     (*executable)->frees_at_launch = flags & CUDA_GRAPH_INSTANTIATE_FLAG_AUTO_FREE_ON_LAUNCH;
     return has_quirk("stacks-grow-early") ? fit_frames(*executable, current_context()) : CUDA_SUCCESS;
 }
@@ -201,6 +215,8 @@ EXPORT CUresult cuGraphInstantiateWithFlags(CUgraphExec *executable, CUgraph gra
 EXPORT CUresult cuGraphExecDestroy(CUgraphExec executable)
 {
     ENTER(object_exists(EXECUTABLE, executable));
+    if (executable->context->users > 0 && executable->context->id == executable->context_id)
+        context_count_graphs(executable->context, -executable->bytes);
     object_free(EXECUTABLE, executable);
     return CUDA_SUCCESS;
 }

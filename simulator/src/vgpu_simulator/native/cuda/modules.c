@@ -1,4 +1,5 @@
-/* Modules and libraries of PTX. Of their text, only the names of the kernels, the sizes of byte arrays and "malloc" matter.
+/* Modules and libraries of PTX. Of their text, only the names of the kernels, the sizes of byte arrays, "malloc" and
+ * "cudaLaunchDevice" matter.
  *
  * A module's data is allocated when it is loaded: cuda.h, at cuModuleLoad. With the quirk "modules-load-lazily", that waits for
  * its first function, which the CUDA Programming Guide allows under "Lazy Loading". A library is loaded into a context when one
@@ -75,6 +76,8 @@ static CUresult load_data(CUmodule module)
     REQUIRE(module->context != NULL ? CUDA_SUCCESS : CUDA_ERROR_INVALID_HANDLE);
     if (!has_quirk("heap-at-launch") && after(module->text, "malloc") != NULL)
         REQUIRE(context_allocate_heap(module->context));
+    if (after(module->text, "cudaLaunchDevice") != NULL)
+        REQUIRE(context_load_device_runtime(module->context));
     uint64_t bytes = whole_pages(declared_bytes(module->text, NULL, ".global"));
     if (bytes > 0)
         REQUIRE(memory_take(module->context->device, bytes));
@@ -95,6 +98,7 @@ void modules_end_context(CUcontext context)
     FOR_EACH(struct CUmod_st, module, MODULE)
         if (module->context == context)
             return_data(module);
+    context_end_limits(context);
 }
 
 static void delete_module(CUmodule module)
