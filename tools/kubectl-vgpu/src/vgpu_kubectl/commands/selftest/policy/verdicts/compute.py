@@ -9,7 +9,7 @@ from vgpu_state.container_abi import Library
 from vgpu_state.files.selftest_trials import GRAPH_COUNT, LaunchResult, Lookup, OverheadResult
 
 # Percent of the unlimited rate. Upstream's build 3d7f66d has allowed up to 88, and a share without a limit gets about 100.
-# No real GPU has confirmed the ranges that pass.
+# An H200 gave 30 with the built-in library. No real GPU has confirmed the range for the external one.
 PERCENT_RANGES = {Library.BUILTIN: (24, 36), Library.EXTERNAL: (15, 45)}
 _UNLIMITED = 93
 _NAMES = {"cuLaunchKernel": "compute", "cuLaunchKernelEx": "compute-ex", "cuGraphLaunch": "compute-graph"}
