@@ -88,7 +88,8 @@ static CUresult begin(CUdevice device, struct creation *creation)
 static bool confirm(const struct creation *creation, CUcontext context, bool is_primary)
 {
     const struct share *share = &creation->share;
-    if (context != nullptr && creation->is_first)
+    /* Another thread may have activated the same primary context, and booked it. */
+    if (context != nullptr && creation->is_first && !books_find(BOOK_CONTEXTS, (uintptr_t)context, &(struct entry){0}))
         context_size_measure(share);
     if (context != nullptr)
         note(share, context, is_primary);

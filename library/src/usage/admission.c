@@ -1,5 +1,5 @@
-/* A process makes its request pending in the ledger, and only then reads the usage. So two processes that race see each other,
- * and neither holds a lock that could block the other.
+/* A process makes its request pending in the ledger, and only then takes the usage as final. So two processes that race see each
+ * other, and neither holds a lock that could block the other.
  */
 #include "usage/admission.h"
 
