@@ -66,6 +66,25 @@ def test_plain_memory_is_rounded_to_pages(run):
     assert run("start(); [growth(get, 'cuMemAlloc', size) for size in (1, 1048577, 3145728, 104857601)]") == [2, 2, 4, 102]
 
 
+def test_pool_grows_in_larger_steps(run):
+    assert run("start(); [growth(get, 'cuMemAllocAsync', size, 0) for size in (1, 40 << 20, 100 << 20)]") == [32, 32, 96]
+
+
+@pytest.mark.parametrize(("mib", "expected"), [(1 << 20, [1030, 2, 518]), (142400, [1030, 0, 142918])], ids=["denied", "granted"])
+def test_plain_allocation_that_does_not_fit_trims_pools_and_graph_memory(run, mib, expected):
+    scenario = f"""
+        start()
+        use = lambda stream: call("cuMemFreeAsync", get("cuMemAllocAsync", 256 << 20, stream), stream)
+        call("cuMemPoolSetAttribute", get("cuDeviceGetDefaultMemPool", 0), 4, byref(c_uint64(2**64 - 1)))
+        use(0)
+        call("cuGraphLaunch", capture(use), 0)
+        call("cuCtxSynchronize")
+        own(), error(allocate, "plain", {mib}), own()
+    """
+
+    assert run(scenario) == expected
+
+
 def test_stacks_take_the_frame_for_each_thread_of_the_gpu(run):
     assert run("start(); [call('cuCtxSetLimit', 0, size) or own() for size in (4096, 1024)]") == [1310, 518]
 

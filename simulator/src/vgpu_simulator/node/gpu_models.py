@@ -143,6 +143,7 @@ _GPU = {
     "name": _text("1 to 80 printable ASCII characters", r"[ -~]{1,80}"),
     "compute_capability": _list(_integer(), fewest=2, most=2),
     "mig_mode": _or_null(_integer(0, 1)),
+    "pool_step_mib": _integer(1, 4096),
     "max_mig_devices": _integer(0, 16),
     "nvlinks": _list(_text('"switch"', "switch"), most=36),
     **dict.fromkeys(("architecture", "brand", "pci_device_id", "pci_subsystem_id", "reserved_mib"), _integer()),

@@ -154,12 +154,14 @@ void *memory_on_host(CUdeviceptr address, size_t bytes); /* NULL unless the devi
 bool release_is_over(struct release release); /* as far as the driver can tell without a synchronization */
 void pool_return(struct block *block, struct release release);
 void pools_release_unused(void); /* at each synchronization */
+void pools_trim(struct device *device);
 
 /* graph_memory.c */
 CUresult graph_memory_map(struct device *device, CUgraphExec executable, CUstream stream, uint64_t bytes);
 void graph_memory_keep(struct block *block, CUgraphExec executable, CUstream stream);
 void graph_memory_free(struct block *block, struct release release);
 void graph_memory_observe(void);
+void graph_memory_trim(struct device *device);
 
 /* streams.c */
 CUresult stream_check(CUstream stream);

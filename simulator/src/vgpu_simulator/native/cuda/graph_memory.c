@@ -82,16 +82,21 @@ EXPORT CUresult cuDeviceGetGraphMemAttribute(CUdevice ordinal, CUgraphMem_attrib
     return CUDA_SUCCESS;
 }
 
-EXPORT CUresult cuDeviceGraphMemTrim(CUdevice ordinal)
+void graph_memory_trim(struct device *device)
 {
-    ENTER_DEVICE(ordinal, true);
-    REQUIRE(capture_check_unsafe_call());
     FOR_EACH(struct lane, lane, LANE) {
-        if (lane->device != device_at(ordinal) || !release_is_over(lane->release))
+        if (lane->device != device || !release_is_over(lane->release))
             continue;
         memory_return(lane->device, lane->bytes);
         lane->device->graph_bytes -= lane->bytes;
         object_free(LANE, lane);
     }
+}
+
+EXPORT CUresult cuDeviceGraphMemTrim(CUdevice ordinal)
+{
+    ENTER_DEVICE(ordinal, true);
+    REQUIRE(capture_check_unsafe_call());
+    graph_memory_trim(device_at(ordinal));
     return CUDA_SUCCESS;
 }

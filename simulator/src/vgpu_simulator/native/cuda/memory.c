@@ -58,10 +58,18 @@ static CUresult allocate(enum kind kind, size_t bytes, bool is_managed, struct b
     return CUDA_SUCCESS;
 }
 
+/* Before it fails, the driver trims the process's pools, and the memory of its graphs although they can run again. Source: cuMemAlloc
+ * on an H200 with driver 580.178.04. */
 static CUresult allocate_linear(CUdeviceptr *address, size_t bytes, bool is_managed)
 {
     struct block *block;
-    REQUIRE(allocate(BLOCK, bytes, is_managed, &block));
+    CUresult status = allocate(BLOCK, bytes, is_managed, &block);
+    if (status == CUDA_ERROR_OUT_OF_MEMORY && !is_managed) {
+        pools_trim(current_context()->device);
+        graph_memory_trim(current_context()->device);
+        status = allocate(BLOCK, bytes, is_managed, &block);
+    }
+    REQUIRE(status);
     *address = block->address;
     return CUDA_SUCCESS;
 }

@@ -7,7 +7,8 @@
  * The driver has two choices, which are quirks here. With "busy-until-synchronized" it never notices by itself how far a stream
  * has come. With "frees-count-as-used" a pool reports a free as used until a synchronization.
  *
- * A pool grows by whole pages, or by steps of $VGPU_MOCK_POOL_STEP_MIB. Pools of host memory and managed memory take none of a GPU.
+ * A pool grows by steps of $VGPU_MOCK_POOL_STEP_MIB, or else of its GPU's "pool_step_mib". Pools of host memory and managed memory take
+ * none of a GPU.
  */
 #include "driver.h"
 
@@ -88,6 +89,13 @@ void pools_release_unused(void)
     }
 }
 
+void pools_trim(struct device *device)
+{
+    FOR_EACH(struct CUmemPoolHandle_st, pool, POOL)
+        if (pool->device == device)
+            trim(pool, 0);
+}
+
 /* `stream` is NULL for the frees of all streams. */
 static bool is_reusable(const struct pending_free *pending, CUmemoryPool pool, const void *stream)
 {
@@ -112,7 +120,7 @@ static bool reuse(CUmemoryPool pool, uint64_t bytes, const void *stream)
 
 static CUresult grow(CUmemoryPool pool, uint64_t bytes)
 {
-    uint64_t step = strtoull(getenv("VGPU_MOCK_POOL_STEP_MIB") ?: "2", NULL, 10) << 20;
+    uint64_t step = (strtoull(getenv("VGPU_MOCK_POOL_STEP_MIB") ?: "0", NULL, 10) ?: pool->device->gpu->pool_step_mib) << 20;
     uint64_t needed = whole_pages(pool->used + pool->pending + bytes);
     needed = product(needed / step + (needed % step != 0), step);
     if (pool->max_size != 0 && needed > pool->max_size)

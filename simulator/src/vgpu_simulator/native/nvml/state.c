@@ -84,6 +84,7 @@ static bool read_gpu(const struct json *node, const struct state *state, struct 
         {"context_mib", UINT, false, AT(context_mib), 0},   /* 300 */
         {"unlisted_init_mib", UINT, false, AT(unlisted_init_mib), 0},       /* 0 */
         {"unlisted_context_mib", UINT, false, AT(unlisted_context_mib), 0}, /* 0 */
+        {"pool_step_mib", UINT, false, AT(pool_step_mib), 0},               /* 2 */
         {"brand", UINT, false, AT(brand), 0},               /* 14, NVML_BRAND_NVIDIA */
         {"serial", TEXT, false, AT(serial), 0},             /* not supported */
         {"pci_device_id", UINT, false, AT(pci_device_id), 0},
@@ -113,6 +114,7 @@ static bool read_gpu(const struct json *node, const struct state *state, struct 
     static const char *const elsewhere[] = {"processes", "mig_devices", "empty_instances", "ancestors", "nvlinks", NULL};
     gpu->brand = 14;
     gpu->context_mib = 300;
+    gpu->pool_step_mib = 2;
     gpu->sample_period_ms = 200;
     gpu->max_mig_devices = 7;
     gpu->supported_events = 0x1 | 0x2 | 0x4 | 0x8 | 0x10 | 0x100;
@@ -120,6 +122,8 @@ static bool read_gpu(const struct json *node, const struct state *state, struct 
         return false;
     if (gpu->used_mib + gpu->reserved_mib > gpu->memory_mib)
         return complain(why, gpu->uuid, "more memory used than there is");
+    if (gpu->pool_step_mib == 0)
+        return complain(why, "pool_step_mib", "must be positive");
     if (gpu->sample_period_ms > 60000)
         return complain(why, "sample_period_ms", "more than a minute");
     for (const struct json *item = elements(node, "processes", why); item != NULL; item = item->next)

@@ -22,7 +22,7 @@
  * "sample_period_ms" and "sample_seed" set the period and the draws. The period 0 gives each process its exact utilization.
  *
  * A CUDA context takes the GPU's "context_mib". Beyond that, cuInit takes "unlisted_init_mib" and each context
- * "unlisted_context_mib", which NVML counts for the GPU, but for no process.
+ * "unlisted_context_mib", which NVML counts for the GPU, but for no process. A pool grows by multiples of "pool_step_mib".
  *
  * The index of a GPU is its position. An unknown name, a missing one or a wrong type makes the whole file invalid, so that
  * a misspelt fault cannot pass for a healthy GPU. Optional fields of a GPU and their defaults are listed in state.c.
@@ -76,7 +76,7 @@ struct gpu {
     uint64_t minor;
     bool has_memory; /* false: unified memory, as in GB10 */
     uint64_t memory_mib, used_mib, reserved_mib;
-    uint64_t context_mib, unlisted_init_mib, unlisted_context_mib;
+    uint64_t context_mib, unlisted_init_mib, unlisted_context_mib, pool_step_mib;
     struct bus_address bus;
     uint64_t pci_device_id, pci_subsystem_id;
     uint64_t cc_major, cc_minor;
