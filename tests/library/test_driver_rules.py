@@ -10,7 +10,7 @@ CUDA_VERSIONS = {"470.256.02": 11040, "535.247.01": 12020, "550.163.01": 12040, 
 STEPS = """
     import threading
     spin, pool, pinned = Spin(500_000), new_pool(), ctypes.create_string_buffer(1 << 20)
-    target = get("cuMemAlloc", len(pinned))
+    target, event = get("cuMemAlloc", len(pinned)), get("cuEventCreate", 0)
 
     def relaxed(work):
         "As PyTorch's allocator does it during a capture."
@@ -27,6 +27,7 @@ STEPS = """
             assert launch(kernel_of(ptx()), stream) == 0
             call("cuLaunchKernelEx", struct.pack("7I3Q", 1, 1, 1, 1, 1, 1, 0, stream, 0, 0), kernel_of(ptx()), 0, 0)
         for _ in range(20):
+            call("cuEventRecord", event, stream)
             spin.launch(stream)
 
     def use_memory(stream):
@@ -87,6 +88,7 @@ def test_no_call_is_rejected_during_a_capture(start, version, cores):
             work(other)
             assert launch_graph(earlier, other) == launch_graph(step_of(128), other) == 0
             assert error(take, pool, 2048, other) == 2
+            relaxed(lambda: call("cuStreamSynchronize", other))
         def everything(stream):
             work(stream)
             beside()
