@@ -20,7 +20,7 @@ DECLARATIONS = "".join(path.read_text() for path in sorted([*SOURCE.glob("*/*_ty
 # With these, the headers declare each version of a function under the name of its symbol.
 ALL_SYMBOLS = ("-D__CUDA_API_VERSION_INTERNAL", "-DNVML_NO_UNVERSIONED_FUNC_DEFS")
 # The driver fills these, so they must have its size. Of the others, the library reads only the start.
-OUTPUTS = r"nvml\w+|CUuuid|CUDA_MEM_ALLOC_NODE_PARAMS|CUDA_KERNEL_NODE_PARAMS_v2|CUcheckpointCheckpointArgs"
+OUTPUTS = r"nvml\w+|CUuuid|CUDA_MEM_ALLOC_NODE_PARAMS|CUDA_KERNEL_NODE_PARAMS_v2"
 # Functions that may allocate by their name or documentation, and why the library does not wrap them.
 NOT_WRAPPED = {
     "host memory": r"cuMemAllocHost|cuMemHost(Alloc|Register|Unregister)|cuStreamAddCallback",
@@ -40,12 +40,10 @@ PLATFORMS = {"470": OLDEST["amd64"], "550-arm64": OLDEST["arm64"]}
 SINCE_BRANCH = {
     "cuModuleGetLoadingMode": 515,
     "cuGraphKernelNodeGetParams_v2": 525,
+    "cuKernelGetFunction": 525,
     "cuFuncGetName": 545,
     "cuKernelGetName": 545,
-    "cuFuncLoad": 550,
     "cuLibraryGetKernelCount": 550,
-    "cuModuleGetFunctionCount": 550,
-    "cuCheckpointProcessCheckpoint": 570,
 }
 # As an image's own driver would be, this one is not behind the mounted front.
 WITHOUT_FRONT = "550"
@@ -69,7 +67,7 @@ def test_constants_and_layouts_agree_with_the_headers(headers):
     for body, struct in re.findall(r"typedef struct \{(.*?)\} (\w+);", DECLARATIONS, re.S):
         fields = [field for field in re.findall(r"(\w+)(?:\[\d+\])?;", body) if not field.startswith("unread")]
         expressions += [f"__builtin_offsetof({struct}, {field})" for field in fields]
-        expressions += [f"sizeof((({struct} *)0)->{field})" for field in fields if field not in ("poolProps", "graph")]
+        expressions += [f"sizeof((({struct} *)0)->{field})" for field in fields if field != "poolProps"]
         expressions += [f"sizeof({struct})"] if re.fullmatch(OUTPUTS, struct) else []
 
     ours = c_abi.evaluate(SOURCE / "driver/functions.h", expressions, f"-I{SOURCE}")

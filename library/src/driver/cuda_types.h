@@ -11,7 +11,6 @@ typedef enum {
     CUDA_SUCCESS = 0,
     CUDA_ERROR_INVALID_VALUE = 1,
     CUDA_ERROR_OUT_OF_MEMORY = 2,
-    CUDA_ERROR_NOT_INITIALIZED = 3,
     CUDA_ERROR_NOT_READY = 600,
     CUDA_ERROR_NOT_PERMITTED = 800,
     CUDA_ERROR_NOT_SUPPORTED = 801,
@@ -38,12 +37,10 @@ typedef struct CUmod_st *CUmodule;
 typedef struct CUstream_st *CUstream;
 
 /* These are only passed on. */
-typedef struct CUcheckpointRestoreArgs_st CUcheckpointRestoreArgs;
 typedef struct CUctxCreateParams_st CUctxCreateParams;
 typedef struct CUdevResourceDesc_st *CUdevResourceDesc;
 typedef struct CUexecAffinityParam_st CUexecAffinityParam;
 typedef unsigned CUdriverProcAddressQueryResult;
-typedef unsigned CUfunc_cache;
 typedef unsigned CUjit_option;
 typedef unsigned CUlibraryOption;
 
@@ -84,7 +81,6 @@ typedef enum {
     CU_LIMIT_STACK_SIZE = 0,
     CU_LIMIT_PRINTF_FIFO_SIZE = 1,
     CU_LIMIT_MALLOC_HEAP_SIZE = 2,
-    CU_LIMIT_DEV_RUNTIME_SYNC_DEPTH = 3,
     CU_LIMIT_DEV_RUNTIME_PENDING_LAUNCH_COUNT = 4,
 } CUlimit;
 
@@ -162,28 +158,10 @@ typedef struct {
 } CUDA_KERNEL_NODE_PARAMS_v2;
 
 typedef struct {
-    CUgraph graph;
-} CUDA_CHILD_GRAPH_NODE_PARAMS;
-
-/* Its kernel has the third version of the parameters, whose fields are those of the second. */
-typedef struct {
-    CUgraphNodeType type;
-    int unread[3];
-    union {
-        CUDA_KERNEL_NODE_PARAMS_v2 kernel;
-        CUDA_CHILD_GRAPH_NODE_PARAMS graph;
-    };
-} CUgraphNodeParams;
-
-typedef struct {
     CUgraphExecUpdateResult result;
     CUgraphNode errorNode;
     CUgraphNode errorFromNode;
 } CUgraphExecUpdateResultInfo;
-
-typedef struct {
-    uint64_t unread[8];
-} CUcheckpointCheckpointArgs;
 
 /* Returns from the calling function unless a call succeeds. */
 #define RETURN_ON_ERROR(call) \

@@ -28,12 +28,10 @@ _AUXILIARY_FUNCTIONS = (
     r"cu(MemGetInfo|DeviceTotalMem)",
     # These return memory, which NVML shows. Where the library counts it itself, it then counts too much.
     r"cu\w+(Destroy|Detach|Free|FreeAsync|Release|Reset|Unload|Unmap)",
-    # These refer to memory that was checked when it was created or loaded, or take little.
-    r"cu(MemMap|MemRetainAllocationHandle|GreenCtxCreate)|cu(Kernel|Library|Module)(Enumerate|Get|Set)\w+",
-    # The memory of a changed node or of a restored process counts against the next allocation.
-    r"cuGraphExec\w*NodeSetParams|cuCheckpointProcessRestore",
+    # These refer to memory or code that is checked when it is created, loaded or launched. A green context takes little.
+    r"cu(MemMap|MemRetainAllocationHandle|LibraryGetKernel|LibraryEnumerateKernels|GreenCtxCreate)",
     # These only place pauses, and keep waits and copies from being charged.
-    r"cu(Ctx|Event|Stream)(Synchronize|Query)|cu(LaunchHostFunc|StreamWaitEvent)|cu(Memcpy|EventRecord)\w*",
+    r"cu(Ctx|Stream)Synchronize|cu(LaunchHostFunc|StreamWaitEvent)|cu(Event|Memcpy)\w+",
 )
 
 
