@@ -170,25 +170,6 @@ def test_workers_that_start_at_once_create_only_the_contexts_that_fit(container,
     assert container.path("/created").read_text() == "....."
 
 
-def test_size_of_a_context_is_not_taken_from_a_thread_that_has_lost_the_race_for_it(container):
-    """The loser finds only the winner's module beyond the books."""
-    preload_source(container, SLOW_CONTEXTS)
-    program = container.start("import threading; call('cuInit', 0)", VGPU_MOCK_CONTEXT_MIB="1000")
-    program("""
-        def work():
-            start()
-            get("cuModuleLoadData", PTX + b".global .align 4 .b8 table[2097152];")
-
-        threads = [threading.Thread(target=work) for _ in range(2)]
-        [thread.start() for thread in threads], [thread.join() for thread in threads], start(), allocate("plain", 1044)
-    """)
-    container.start(VGPU_MOCK_CONTEXT_MIB="1000")
-    container.path("/created").write_text("")
-
-    assert container.start("", VGPU_MOCK_CONTEXT_MIB="1000")("error(start)") == OUT_OF_MEMORY
-    assert container.path("/created").read_text() == ""
-
-
 def test_context_that_fits_is_granted_although_the_earlier_ones_were_larger(container):
     container.set_limits({0: container.slot(3072)})
     container.start(VGPU_MOCK_CONTEXT_MIB="2816")

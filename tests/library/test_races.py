@@ -184,3 +184,19 @@ def test_allocation_that_fits_waits_for_a_slow_one_that_is_counted_twice(contain
     """)
 
     assert program("error(allocate, 'plain', 768)") == 0
+
+
+@pytest.mark.parametrize("call", ["cuDeviceGetUuid_v2", "cuDevicePrimaryCtxRetain"], ids=["before", "after"])
+def test_context_is_measured_whole_while_another_thread_uses_it(container, call):
+    """The other thread retains it before or after this one does. A process in another PID namespace sees the measured size."""
+    preload_source(container, AFTER_CALL)
+    program = container.start(HELPERS.replace("start()", "call('cuInit', 0)", 1))
+    program("""
+        import threading
+        thread = threading.Thread(target=lambda: (start(), allocate("plain", 2)))
+        interfere = ctypes.CFUNCTYPE(None)(lambda: (thread.start(), thread.join()))
+    """)
+
+    program(f"ctypes.CDLL(None).after_call(b{call!r}, interfere); start()")
+
+    assert container.start(wrapper=["unshare", "--pid", "--fork", "--kill-child"])("memory()[0]") == 1534

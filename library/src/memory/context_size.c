@@ -3,6 +3,7 @@
 #include "share/ledger.h"
 #include "system/clock.h"
 #include "usage/admission.h"
+#include "usage/books.h"
 #include "usage/identity.h"
 
 /* A process that is stopped or killed in the container's first context delays the others by this long. */
@@ -34,11 +35,14 @@ void context_size_end(const struct share *share)
     ledger()->contexts[share->limits.slot].first_deadline_ns = ENDED;
 }
 
-void context_size_measure(const struct share *share)
+/* Another thread may have retained the same primary context, and booked it. */
+void context_size_measure(const struct share *share, CUcontext context)
 {
+    struct entry booked = {0};
+    books_find(BOOK_CONTEXTS, (uintptr_t)context, &booked);
     identity_ensure(share);
     _Atomic uint64_t *least_bytes = &ledger()->contexts[share->limits.slot].least_bytes;
-    uint64_t bytes = usage_unbooked_bytes(&share->limits);
+    uint64_t bytes = size_sum(usage_unbooked_bytes(&share->limits), booked.bytes);
     if (bytes > 0 && (*least_bytes == 0 || bytes < *least_bytes))
         *least_bytes = bytes;
 }

@@ -10,5 +10,5 @@ uint64_t context_size(const struct share *share);
 void context_size_await(const struct share *share);
 void context_size_end(const struct share *share);
 
-/* Call this when the process's only context on the GPU is new and current, and not yet in the books. */
-void context_size_measure(const struct share *share);
+/* Call this when the process's only context on the GPU is new and current. */
+void context_size_measure(const struct share *share, CUcontext context);

@@ -21,14 +21,9 @@ static bool is_created_context_on(const struct entry *entry, const void *device)
     return entry->book == BOOK_CONTEXTS && !entry->is_primary && entry->device == *(const CUdevice *)device;
 }
 
-static bool has_created_context_on(CUdevice device)
-{
-    return books_has_any(is_created_context_on, &device);
-}
-
 static bool has_context_on(CUdevice device)
 {
-    return driver_has_primary(device) || has_created_context_on(device);
+    return driver_has_primary(device) || books_has_any(is_created_context_on, &device);
 }
 
 static bool ends_with(const struct entry *entry, const void *context)
@@ -88,9 +83,8 @@ static CUresult begin(CUdevice device, struct creation *creation)
 static bool confirm(const struct creation *creation, CUcontext context, bool is_primary)
 {
     const struct share *share = &creation->share;
-    /* Another thread may have activated the same primary context, and booked it. */
-    if (context != nullptr && creation->is_first && !books_find(BOOK_CONTEXTS, (uintptr_t)context, &(struct entry){0}))
-        context_size_measure(share);
+    if (context != nullptr && creation->is_first)
+        context_size_measure(share, context);
     if (context != nullptr)
         note(share, context, is_primary);
     context_size_end(share);

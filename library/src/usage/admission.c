@@ -129,16 +129,6 @@ static bool contend(enum verdict (*decide)(struct request *), struct request *re
     return verdict == FITS;
 }
 
-static bool try_to_reserve(struct request *request)
-{
-    return contend(attempt, request);
-}
-
-static bool fits_now(struct request *request)
-{
-    return contend(measure, request);
-}
-
 /* A context can end unnoticed, as with cuCtxDetach, and its managed memory with it. */
 static bool is_freed_managed_memory(const struct entry *entry, const void *unused)
 {
@@ -170,13 +160,13 @@ static bool is_worth_waiting(const struct request *request)
 
 /* Repeats a failed attempt after each release of memory. Another thread may collect one at any time, so they are counted before
  * the trimming. */
-static bool insist(bool (*retry)(struct request *), struct request *request)
+static bool insist(enum verdict (*decide)(struct request *), struct request *request)
 {
     struct releases releases = releases_so_far(request->share->device);
     bool has_waited = false;
     for (;;) {
         unsigned pending = releases_count(&releases);
-        if ((make_room(request->share, &releases) || has_waited) && retry(request))
+        if ((make_room(request->share, &releases) || has_waited) && contend(decide, request))
             return true;
         if (pending == 0 || !is_worth_waiting(request) || !releases_wait(&releases, pending))
             return false;
@@ -187,7 +177,7 @@ static bool insist(bool (*retry)(struct request *), struct request *request)
 static CUresult reserve(struct request *request)
 {
     RETURN_ON_ERROR(registration_repeat(limits_file()));
-    return try_to_reserve(request) || insist(try_to_reserve, request) ? CUDA_SUCCESS : CUDA_ERROR_OUT_OF_MEMORY;
+    return contend(attempt, request) || insist(attempt, request) ? CUDA_SUCCESS : CUDA_ERROR_OUT_OF_MEMORY;
 }
 
 CUresult admission_reserve(const struct share *share, uint64_t bytes, enum allowance allowance)
@@ -237,10 +227,10 @@ static bool confirm(struct request request, uint64_t most_bytes)
     identity_ensure(share);
     usage_note_request(&share->limits, most_bytes);
     bool is_bounded = most_bytes < share->limits.memory_bytes;
-    if ((is_bounded && surely_fits(&request, ESTIMATE_MARGIN_BYTES)) || fits_now(&request))
+    if ((is_bounded && surely_fits(&request, ESTIMATE_MARGIN_BYTES)) || contend(measure, &request))
         return true;
     struct releases releases = releases_so_far(share->device);
-    return make_room(share, &releases) && fits_now(&request);
+    return make_room(share, &releases) && contend(measure, &request);
 }
 
 bool admission_confirm(const struct share *share, uint64_t most_bytes, enum allowance allowance)
@@ -273,5 +263,5 @@ bool admission_confirm_code(const struct share *share, struct usage excess)
 bool admission_give_back(const struct share *share)
 {
     struct request request = {.share = share, .excess = allowed_excess[ALLOW_POOL_STEP]};
-    return fits_now(&request) || insist(fits_now, &request);
+    return contend(measure, &request) || insist(measure, &request);
 }
