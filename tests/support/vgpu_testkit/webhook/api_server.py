@@ -7,6 +7,7 @@ it with the `virtual_time` fixture.
 import asyncio
 import json
 import time
+from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from copy import deepcopy
@@ -67,7 +68,8 @@ class ApiServer:
         self._store = Store(self._notify)
         self._are_watches_delayed = False
         self._breaks = 0
-        self._changed = asyncio.Event()
+        # A change wakes only the watches of its resource. Waking all would be much of a long test's time.
+        self._wakeups = defaultdict[str, _Wakeup](_Wakeup)
         self.set_clock(datetime.now(UTC))
 
     def set_clock(self, now: datetime) -> None:
@@ -107,15 +109,17 @@ class ApiServer:
     @contextmanager
     def watches_delayed(self) -> Iterator[None]:
         """Watches deliver no events within the context."""
+        self._wake_all()
         self._are_watches_delayed = True
         try:
             yield
         finally:
             self._are_watches_delayed = False
-            self._notify()
+            self._wake_all()
 
     def break_watches(self) -> None:
         """The open watches deliver nothing any more, like connections to a host that has died. New ones work."""
+        self._wake_all()
         self._breaks += 1
 
     async def call_api(
@@ -179,8 +183,13 @@ class ApiServer:
         loop, seen = asyncio.get_running_loop(), int(target.query["resourceVersion"])
         end_s, breaks = loop.time() + int(target.query["timeoutSeconds"]), self._breaks
         while True:
-            if self._are_watches_delayed or breaks != self._breaks or seen == self._store.version:
-                if await is_set_within(self._changed, end_s - loop.time()):
+            is_silent = self._are_watches_delayed or breaks != self._breaks
+            if is_silent or seen == self._store.version:
+                wakeup = self._wakeups[target.resource]
+                is_woken = await is_set_within(wakeup.event, end_s - loop.time())
+                if not is_silent:
+                    seen = wakeup.unchanged_until if is_woken else self._store.version
+                if is_woken:
                     continue
                 break
             if expiry := self._store.expiry(seen):
@@ -193,8 +202,24 @@ class ApiServer:
             yield _line(event)
 
     def _notify(self) -> None:
-        self._changed.set()
-        self._changed = asyncio.Event()
+        if wakeup := self._wakeups.pop(self._store.history[-1][0], None):
+            wakeup.wake(self._store.version - 1)
+
+    def _wake_all(self) -> None:
+        while self._wakeups:
+            self._wakeups.popitem()[1].wake(self._store.version)
+
+
+@dataclass(slots=True)
+class _Wakeup:
+    """Wakes the idle watches of a resource, and tells them up to which version they have missed nothing."""
+
+    event: asyncio.Event = field(default_factory=asyncio.Event)
+    unchanged_until: int = 0
+
+    def wake(self, unchanged_until: int) -> None:
+        self.unchanged_until = unchanged_until
+        self.event.set()
 
 
 @dataclass(slots=True)
