@@ -1,5 +1,7 @@
 """No pod waits while there is room for it: the real control plane, and two replicas of the webhook with the shipped deadlines."""
 
+import json
+import shlex
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import closing
@@ -11,6 +13,7 @@ import pytest
 from vgpu_dra.settings import PublishSettings, Ratios
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.fan_out import (
     MEMORY_BUDGET,
@@ -238,6 +241,65 @@ def test_stateful_set_gets_the_room_of_an_evicted_pod_back(site: Site) -> None:
 
     assert wait_running(site, "app", [4]) == ["statefulsets-first"]
     site.api.delete(f"{WORKLOADS['statefulsets']}/namespaces/{site.name}/statefulsets")
+
+
+def _add_service(site: Site, resource: str, replicas: int, gib: int, **spec: str) -> None:
+    document = workload(resource, resource, pod_with(site, {_MEMORY: f"{gib}Gi"})["spec"], replicas=replicas)
+    document["spec"] |= spec
+    site.api.create(f"/apis/apps/v1/namespaces/{site.name}/{resource}", document)
+
+
+def _finish(site: Site, label: str, pods: int) -> None:
+    finished = finish_pods(site.api, f"{site.pods}?labelSelector={label}&", 0)
+    wait_until(lambda: next(finished) == pods, f"{pods} pods have run", timeout_s=TIMEOUT_S)
+
+
+def test_workflow_finishes_beside_a_stateful_set_that_does_not_fit_beside_a_deployment(site: Site) -> None:
+    _set_budget(site, 40)
+    _add_service(site, "deployments", 1, 16)
+    _wait_bound(site, 1)
+    _add_service(site, "statefulsets", 2, 16, podManagementPolicy="Parallel")
+    _wait_bound(site, 2)
+    owner = {"apiVersion": "argoproj.io/v1alpha1", "kind": "Workflow", "name": "flow", "uid": "flow", "controller": True}
+
+    for number in range(3):
+        metadata = {"name": f"step-{number}", "labels": {"step": ""}, "ownerReferences": [owner]}
+        create_retrying(site.api, site.pods, pod_with(site, {_MEMORY: "4Gi"}) | {"metadata": metadata})
+
+    _wait_bound(site, 4)
+    _finish(site, "step", 3)
+
+
+def test_job_finishes_beside_a_stateful_set_that_never_becomes_ready(site: Site) -> None:
+    _set_budget(site, 8)
+    _add_service(site, "statefulsets", 6, 1)
+    _wait_bound(site, 1)
+    _add_service(site, "deployments", 3, 1)
+    _wait_bound(site, 4)
+
+    create_job(site, {_MEMORY: "1Gi"}, pods=6)
+
+    _finish(site, "job-name", 6)
+
+
+def test_advice_of_why_ends_the_wait_behind_a_stateful_set_that_lacks_the_room_of_an_endless_job(site: Site) -> None:
+    def read_verdict() -> str:
+        output = kubectl_vgpu(site.cluster, "why", "job/sweep", f"--namespace={site.name}", "--output=json")
+        return json.loads(output)["reasons"][0]
+
+    _set_budget(site, 40)
+    create_job(site, {_MEMORY: "16Gi"}, pods=1, name="endless")
+    _wait_bound(site, 1)
+    _add_service(site, "statefulsets", 2, 16, podManagementPolicy="Parallel")
+    _wait_bound(site, 2)
+    create_job(site, {_MEMORY: "4Gi"}, pods=3)
+    wait_until(lambda: "waits for the room of job/endless" in read_verdict(), "why names the Job", timeout_s=TIMEOUT_S)
+    assert has_denied(site.cluster, site.name, "is held for StatefulSet statefulsets")
+
+    kubectl(site.cluster, *shlex.split(read_verdict().split("`")[1])[1:])
+
+    _finish(site, "job-name=sweep", 3)
+    assert wait_running(site, "app", [1]) == ["statefulsets-statefulsets"]
 
 
 def test_spark_driver_that_fails_at_a_denial_gets_all_its_executors(site: Site) -> None:

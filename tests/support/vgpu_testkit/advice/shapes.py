@@ -67,7 +67,14 @@ SHAPES = (
     Shape(
         "stop",
         re.compile(r"scale \S+ --replicas=0|patch (job|jobset)/\S+ --type=merge -p \{\"spec\":\{\"suspend\":true\}\}"),
-        "It is printed only to stop a workload that is idle, or that lacks pods while nothing else can end",
+        "It is printed only to stop a workload that is idle, or that lacks pods while nothing else can end or a budget holds "
+        "room for it",
+        stops_pods=True,
+    ),
+    Shape(
+        "shrink",
+        re.compile(r"scale statefulset/\S+ --replicas=[1-9]\d*"),
+        "It is printed only for a StatefulSet for which a budget holds room, and keeps as many replicas as have started",
         stops_pods=True,
     ),
     Shape(

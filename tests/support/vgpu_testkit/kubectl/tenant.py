@@ -3,6 +3,7 @@
 import json
 from typing import Any
 
+from vgpu_kube.pods.resource_claims import ENTRY_ANNOTATION
 from vgpu_kubectl.commands.why import why
 from vgpu_testkit.kubectl.documents import Object, claim, waiting_claim
 from vgpu_testkit.kubectl.in_process import json_output
@@ -72,7 +73,7 @@ class Tenant:
     def pending(self, name: str, gib: int, message: str, owner: Object | None = None, **spec: Any) -> Object:
         """A pod that the scheduler has rejected with this message."""
         pod = self.unclaimed(name, gib, owner, **spec)
-        self.add("ResourceClaim", f"{name}-main", pod, spec=_share(gib))
+        self.add("ResourceClaim", f"{name}-main", pod, spec=_share(gib), metadata={"annotations": {ENTRY_ANNOTATION: "main"}})
         pod["status"]["resourceClaimStatuses"] = [{"name": "main", "resourceClaimName": f"{name}-main"}]
         pod["status"]["conditions"] = [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message}]
         return pod

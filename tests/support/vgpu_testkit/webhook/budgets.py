@@ -127,9 +127,11 @@ class Team(Lab):
         self.server.put("jobs", {"metadata": self._new_metadata(name), "spec": spec})
         return f"batch/v1/Job/{name}"
 
-    def add_stateful_set(self, name: str, pods: int) -> str:
+    def add_stateful_set(self, name: str, pods: int, *, policy: str = "Parallel") -> str:
         """Creates or scales a StatefulSet without its pods, and returns it as an `owner`."""
-        self.server.put("statefulsets", {"metadata": self._new_metadata(name), "spec": {"replicas": pods}})
+        self.server.put(
+            "statefulsets", {"metadata": self._new_metadata(name), "spec": {"replicas": pods, "podManagementPolicy": policy}}
+        )
         return f"apps/v1/StatefulSet/{name}"
 
     def note_success(self, job: str) -> None:

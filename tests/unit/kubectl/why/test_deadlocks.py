@@ -18,7 +18,8 @@ SUSPEND = """--type=merge -p '{"spec":{"suspend":true}}'"""
 def start(tenant: Tenant, name: str, started: int, size: int, **shape) -> list[Object]:
     """Returns the pods of a workload that is younger than all others. They have 20 GiB each, unless `shape` has `gib`."""
     kind, gib = shape.pop("kind", "Job"), shape.pop("gib", 20)
-    owner = tenant.workload(kind, name, gib, **({"parallelism": size} if kind == "Job" else {"replicas": size}), **shape)
+    shape = ({"parallelism": size} if kind == "Job" else {"replicas": size}) | shape
+    owner = tenant.workload(kind, name, gib, **({"podManagementPolicy": "Parallel"} if kind == "StatefulSet" else {}) | shape)
     spec = {"restartPolicy": "Never" if kind == "Job" else "Always"}
     pods = [tenant.running(f"{name}-{number}", gib, owner, **spec) for number in range(started)]
     for pod_name in (f"{name}-{number}" for number in range(started, size)):
@@ -141,31 +142,60 @@ def test_lone_workload_is_not_told_to_stop_itself(tenant: Tenant) -> None:
     )
 
 
-def test_gang_for_which_the_free_room_is_held_is_named_to_a_small_job(tenant: Tenant) -> None:
+@pytest.mark.parametrize(
+    ("kind", "step", "command"),
+    [
+        ("Job", "suspend Job default/large, which stops its running pods", f"patch job/large -n default {SUSPEND}"),
+        (
+            "StatefulSet",
+            "scale StatefulSet default/large down, which deletes its pods with the highest ordinals",
+            "scale statefulset/large -n default --replicas=1",
+        ),
+    ],
+)
+def test_gang_that_lacks_the_room_of_a_job_is_named_with_the_way_out(tenant: Tenant, kind: str, step: str, command: str) -> None:
     tenant.set_budget(memory="80Gi")
     start(tenant, "web", 1, 1, kind="ReplicaSet", gib=10)
-    start(tenant, "large", 1, 2, gib=40)
-    start(tenant, "small", 0, 2)
+    start(tenant, "endless", 1, 1)
+    start(tenant, "large", 1, 2, gib=30, kind=kind)
+    start(tenant, "small", 0, 3, gib=10)
 
     held = (
-        "the GPU budget of its namespace has room for it, but holds that room for Job default/large (1 of 2 pods started); "
-        "otherwise two workloads could each wait forever for the other's part; the rest of the budget is held by pods that never "
-        "end (replicaset/web); if its other pods never start, suspend Job default/large, which stops its running pods: "
-        f"`kubectl patch job/large -n default {SUSPEND}`"
+        f"the GPU budget of its namespace has room for it, but holds that room for {kind} default/large (1 of 2 pods started); "
+        "otherwise two workloads could each wait forever for the other's part; that workload waits for the room of job/endless; "
+        f"if that room is never freed, this wait never ends; in that case, {step}: `kubectl {command}`"
     )
     assert tenant.why("small-0")[:2] == [held, Mentions("to start it sooner")]
     assert waiting_on_page(tenant.terminal)["default/small-0"][0] == held
+    assert find_shape(f"kubectl {command}").stops_pods
+
+
+@pytest.mark.parametrize(
+    ("holder", "shape"),
+    [("ReplicaSet", {}), ("Job", {"kind": "StatefulSet", "podManagementPolicy": "OrderedReady"})],
+    ids=["beside a service", "OrderedReady"],
+)
+def test_workload_for_which_no_room_is_held_is_not_blamed(tenant: Tenant, holder: str, shape: dict[str, str]) -> None:
+    tenant.set_budget(memory="80Gi")
+    start(tenant, "holder", 1, 1, kind=holder, gib=10)
+    start(tenant, "large", 1, 2, gib=40, **shape)
+    start(tenant, "small", 0, 2)
+
+    assert tenant.why("small-0")[0] == Mentions("has room for it now, so it starts within a minute")
 
 
 @pytest.mark.parametrize(
     ("kind", "verdict"),
-    [("StatefulSet", Mentions("StatefulSet default/db (1 of 3 pods started)")), ("ReplicaSet", Mentions("within a minute"))],
+    [
+        ("StatefulSet", Mentions("StatefulSet default/db (1 of 3 pods started)", "if its other pods never start, scale")),
+        ("ReplicaSet", Mentions("within a minute")),
+    ],
 )
 def test_room_is_held_for_pods_that_are_only_stated(tenant: Tenant, kind: str, verdict: str) -> None:
     tenant.set_budget(memory="80Gi")
     start(tenant, "db", 1, 1, kind=kind)
     tenant.objects[f"{kind.lower()}s"][0]["spec"]["replicas"] = 3
-    start(tenant, "sweep", 0, 4)
+    start(tenant, "sweep", 0, 2, gib=40)
 
     assert tenant.why("sweep-0")[0] == verdict
 

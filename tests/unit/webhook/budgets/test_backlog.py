@@ -66,7 +66,6 @@ async def team(bench: Bench) -> _Team:
         ("apps/v1/StatefulSet/web", "system:kube-controller-manager"),
         ("apps/v1/DaemonSet/web", _CONTROLLER),
         ("v1/ReplicationController/web", _CONTROLLER),
-        ("argoproj.io/v1alpha1/Workflow/web", "system:serviceaccount:argo:argo"),
     ],
 )
 async def test_controller_keeps_its_further_pods_once_its_waiting_ones_would_fill_the_budget(
@@ -78,6 +77,15 @@ async def test_controller_keeps_its_further_pods_once_its_waiting_ones_would_fil
         "exceeded quota (the GPU budget of namespace lab): enough pods already wait for it; this pod's controller creates it "
         "when some of them have started",
     )
+
+
+async def test_workflow_gets_enough_pods_to_show_that_it_is_larger_than_the_budget(team: _Team) -> None:
+    team.free(90)
+    team.add("split-0", "g50", owner=team.add_job("split", 2))
+    assert await team.attempt("split-0") == ()
+
+    assert await team.burst("argoproj.io/v1alpha1/Workflow/flow", "g10", 100, user="system:serviceaccount:argo:argo") == 11
+    assert await team.attempt("flow-002") == ()
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,8 @@
 import asyncio
 import os
 import random
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator, Sequence
+from copy import deepcopy
 from itertools import pairwise
 from math import inf
 
@@ -15,7 +16,7 @@ import pytest
 from vgpu_kube.connection import KubeApi
 from vgpu_testkit.webhook.bench import Bench, Link
 from vgpu_testkit.webhook.budgets import start_retrying_replica
-from vgpu_testkit.webhook.controllers.control_plane import ControlPlane, Workload
+from vgpu_testkit.webhook.controllers.control_plane import ControlPlane, QuotaControlPlane, Workload
 from vgpu_testkit.webhook.queues import budget_namespace
 from vgpu_webhook.budgets.service import Budgets
 
@@ -23,7 +24,9 @@ from vgpu_webhook.budgets.service import Budgets
 # In seed 23, a workload that is larger than the budget shrinks until it counts as a gang.
 _SEEDS = sorted({11, 23, *range(int(os.environ.get("VGPU_BUDGET_SEEDS", "3")))})
 _MORE_SEEDS = range(int(os.environ.get("VGPU_BUDGET_SEEDS", "6")))  # for the smaller mixes
+_FEW_SEEDS = range(int(os.environ.get("VGPU_BUDGET_SEEDS", "2")))  # for the mixes that take an hour
 _LAGS_S = (0.02, 0.4)
+_HOUR_S = 3600
 
 
 async def _start(
@@ -90,6 +93,7 @@ def _draw_gangs(dice: random.Random, room: int, *, from_s: float, count: int = 3
         kind = dice.choice(["Job", "StatefulSet", "JobSet", "Group", "Operator"])
         shape = {"pods": dice.randint(room // 2 + 1, room), "priority": dice.choice([0, 0, 5]), "gate_s": dice.choice([0, 0, 5])}
         pause_s = dice.uniform(0, 1) if kind == "Operator" else dice.choice([0, 4])
+        pause_s = 0 if kind == "StatefulSet" else pause_s  # It would be `OrderedReady`, which no gang can be.
         yield from_s + dice.uniform(0, 0.2), Workload(name=f"gang{number}", kind=kind, is_gang=True, pause_s=pause_s, **shape)
 
 
@@ -150,17 +154,104 @@ async def test_as_many_serving_groups_are_whole_as_fit(bench: Bench, pods: int, 
     assert len(await control_plane.run([(0, group) for group in groups], within_s=25)) == 8 - whole
 
 
-async def test_gang_that_never_fits_beside_a_service_holds_up_only_what_does_not_fit_whole(bench: Bench) -> None:
-    """This is the exception: a ResourceQuota would run the sweep one pod at a time. Nothing tells it from a second gang."""
-    control_plane = await _start(bench, random.Random(0))
+def _service(pods: int) -> tuple[float, Workload]:
+    return 0, Workload(name="service", kind="ReplicaSet", pods=pods, run_s=inf)
+
+
+def _draw_unready(dice: random.Random) -> tuple[list[tuple[float, Workload]], int]:
+    """Like the next two, it returns workloads that never finish, and for how many pods of 10 GiB they leave room."""
+    unready = Workload(name="unready", kind="StatefulSet", pods=dice.randint(4, 5), pause_s=inf, run_s=inf)
+    return [_service(pods := dice.randint(2, 3)), (5, unready)], 7 - pods
+
+
+def _draw_oversized(dice: random.Random) -> tuple[list[tuple[float, Workload]], int]:
+    pods, gib = dice.choice([(1, 40), (2, 40), (3, 30)])
+    kind, is_gang, run_s = dice.choice([("StatefulSet", False, inf), ("StatefulSet", False, inf), ("Job", True, 5)])
+    oversized = Workload(name="oversized", kind=kind, pods=2, gib=gib, is_gang=is_gang, run_s=run_s)
+    return [_service(pods), (5, oversized)], 8 - pods - gib // 10
+
+
+def _draw_failed_indexes(dice: random.Random) -> tuple[list[tuple[float, Workload]], int]:
+    failing = dice.randint(2, 4)
+    return [_service(1), (5, Workload(name="failed", kind="Job", pods=7, failing=failing, run_s=inf))], failing
+
+
+def _draw_work(dice: random.Random, room: int) -> Iterator[tuple[float, Workload]]:
+    """Sweeps and workflows that need more than the room, and gangs that fit it. The pods of one gang run for an hour."""
+    yield 20, Workload(name="sweep", kind="Job", pods=room + 1, priority=dice.choice([0, 5]))
+    yield dice.uniform(20, 30), Workload(name="workflow", kind="Workflow", pods=dice.choice([room + 1, 9]))
+    for number, run_s in enumerate(dice.sample([5, _HOUR_S], 2)):
+        shape = {"pods": room - number, "priority": dice.choice([0, 5]), "run_s": run_s}
+        yield dice.uniform(20, 30), Workload(name=f"gang{number}", kind="Job", is_gang=True, **shape)
+
+
+@pytest.fixture
+async def quota(bench: Bench) -> AsyncIterator[ControlPlane]:
+    """Another cluster, with a ResourceQuota of the budget's size."""
+    other = Bench(bench.time)
+    control_plane = QuotaControlPlane(other, random.Random(0), 80)
+    await control_plane.start()
+    yield control_plane
+    await other.close()
+
+
+async def _run_in_both(
+    budget: ControlPlane, quota: ControlPlane, submissions: Sequence[tuple[float, Workload]], *, within_s: float
+) -> tuple[list[str], list[str]]:
+    """Returns what has not finished under the budget, and under the ResourceQuota."""
+    return await asyncio.gather(budget.run(submissions, within_s=within_s), quota.run(deepcopy(submissions), within_s=within_s))
+
+
+@pytest.mark.parametrize("draw", [_draw_unready, _draw_oversized, _draw_failed_indexes])
+@pytest.mark.parametrize("seed", _FEW_SEEDS)
+async def test_what_finishes_under_a_resource_quota_finishes_beside_a_workload_that_is_never_completed(
+    bench: Bench, quota: ControlPlane, seed: int, draw
+) -> None:
+    dice = random.Random(seed)
+    lasting, room = draw(dice)
+    budget, submissions = await _start(bench, dice), [*lasting, *_draw_work(dice, room)]
+
+    under_budget, under_quota = await _run_in_both(budget, quota, submissions, within_s=_HOUR_S + 300)
+
+    assert set(under_budget) <= set(under_quota)
+    assert set(under_budget) <= {workload.name for _, workload in lasting}  # The quota can also leave the gangs in a deadlock.
+    assert budget.peak_gib == 80
+
+
+async def test_gangs_wait_an_hour_for_room_without_the_deadlock_of_a_resource_quota(bench: Bench, quota: ControlPlane) -> None:
     submissions = [
-        (0, Workload(name="service", kind="ReplicaSet", pods=1, run_s=inf)),
+        (0, Workload(name="long", kind="Job", pods=1, gib=30, run_s=_HOUR_S)),
         (5, Workload(name="large", kind="Job", pods=2, gib=40, is_gang=True)),
+        (10, Workload(name="small", kind="Job", pods=8, is_gang=True)),
+    ]
+
+    unfinished = await _run_in_both(await _start(bench, random.Random(0)), quota, submissions, within_s=_HOUR_S + 100)
+
+    assert unfinished == [[], ["large", "small"]]
+
+
+async def test_stateful_set_that_lacks_the_room_of_an_endless_job_holds_up_what_does_not_fit_whole(
+    bench: Bench, quota: ControlPlane
+) -> None:
+    """This is the one case in which a ResourceQuota finishes more. Nothing tells that the Job never ends."""
+    submissions = [
+        (0, Workload(name="endless", kind="Job", pods=1, run_s=inf)),
+        (5, Workload(name="large", kind="StatefulSet", pods=2, gib=40, run_s=inf)),
         (10, Workload(name="sweep", kind="Job", pods=2, gib=20)),
         (15, Workload(name="small", kind="Job", pods=3, is_gang=True)),
     ]
 
-    assert await control_plane.run(submissions, within_s=60) == ["large", "sweep"]
+    unfinished = await _run_in_both(await _start(bench, random.Random(0)), quota, submissions, within_s=90)
+
+    assert unfinished == [["large", "sweep"], ["large"]]
+
+
+async def test_gangs_that_do_not_fit_beside_a_service_finish_after_its_deletion(bench: Bench) -> None:
+    control_plane = await _start(bench, random.Random(0))
+    service = Workload(name="service", kind="ReplicaSet", pods=4, run_s=60)
+    gangs = [(5, Workload(name=f"gang{number}", kind="Job", pods=8, is_gang=True)) for number in range(2)]
+
+    assert await control_plane.run([(0, service), *gangs], within_s=120) == []
 
 
 async def test_jobs_and_pods_without_an_owner_start_in_the_order_of_their_submission(bench: Bench) -> None:

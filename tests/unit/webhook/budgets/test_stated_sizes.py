@@ -5,7 +5,7 @@ import pytest
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.budgets import Team, start_retrying_replica
-from vgpu_testkit.webhook.queues import gated, jobset_labels, leader_worker_metadata
+from vgpu_testkit.webhook.queues import allocated_to, gated, generated, jobset_labels, leader_worker_metadata, share
 from vgpu_testkit.webhook.slices import Object
 
 
@@ -57,6 +57,36 @@ async def test_stateful_set_counts_with_its_replicas_until_it_is_scaled_down(ben
     team.add_stateful_set("db", 1)
 
     assert "next-0" in await team.retried()
+
+
+@pytest.mark.parametrize("claim", ["generated", "named", "nvidia.com/gpu"])
+@pytest.mark.parametrize(("owner", "retried"), [("apps/v1/ReplicaSet/web", ["next-0"]), ("batch/v1/Job/long", [])])
+async def test_no_room_is_held_for_a_gang_that_cannot_fit_beside_a_service_however_that_got_its_gpu(
+    team: _Team, claim: str, owner: str, retried: list[str]
+) -> None:
+    if claim == "generated":
+        await team.run("other", "g10", owner=owner)
+    else:
+        pod = team.new_pod("other", owner=owner)
+        team.server.put("pods", pod | {"spec": pod["spec"] | {"nodeName": "node-a"}})
+        document = share("shared", 10) if claim == "named" else generated("other", "extended", 10)
+        document["metadata"].pop("annotations", None)
+        team.server.put("resourceclaims", allocated_to(document, "other"))
+    await team.run("db-0", "g50", owner=team.add_stateful_set("db", 2))
+
+    team.add("next-0", "g10", owner=team.add_job("next", 5))
+
+    assert await team.retried(3) == retried
+
+
+async def test_room_is_held_for_a_job_until_one_of_its_indexes_has_failed_for_good(team: _Team) -> None:
+    await team.run("train-0", "g50", owner=team.add_job("train", 2))
+    assert await team.try_partial_job() == (Mentions("is held for Job train"),)
+    await team.retried()
+
+    team.server.put("jobs", team.server.get("jobs", "train", "lab") | {"status": {"failedIndexes": "1"}})
+
+    assert await team.retried() == ["next-0"]
 
 
 async def test_jobset_counts_with_all_jobs_of_a_part_until_one_has_succeeded(team: _Team) -> None:

@@ -11,10 +11,11 @@ from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL, Amount, GpuBudget, Unsc
 from vgpu_kube.cluster.kept import version_of
 from vgpu_kube.cluster.watched import Key
 from vgpu_kube.connection import Document
+from vgpu_kube.pods.gangs import Gang, Gangs, Pod, Taken
 from vgpu_kube.pods.workloads import Workload, read_workload
 from vgpu_state import driver
 from vgpu_state.errors import MalformedInput, NotReady
-from vgpu_webhook.budgets.policy.gangs import Gang, Gangs, Pod
+from vgpu_webhook.budgets.policy.demands import Demands
 from vgpu_webhook.budgets.policy.queue import Need, PendingPod, Queue, Room, WaitingPod
 from vgpu_webhook.budgets.policy.sentences import explain_held, explain_reserved
 from vgpu_webhook.budgets.usage import UsageCache
@@ -103,7 +104,8 @@ class Queues:
         demands, amount_of = self._usage.demands(namespace), cache(partial(self._size_of_need, namespace))
         used, stored = sum((claim.amount for claim in demands.charged()), Amount()), demands.sum_by_pod()
         holders = self._group(namespace, stored if started is None else started, amount_of)
-        taken = sum((pod.amount for pods in holders.values() for pod in pods.values()), used - sum(stored.values(), Amount()))
+        total = sum((pod.amount for pods in holders.values() for pod in pods.values()), used - sum(stored.values(), Amount()))
+        taken = Taken(total, self._sum_services(namespace, holders, demands))
         growing, lost = self._workloads.find_growing(namespace), self._workloads.find_lost(namespace)
         read_gang = partial(self._read_gang, namespace, holders, lost, amount_of)
         workloads = {uid: workload for workload, pods in holders.items() for uid in pods}
@@ -128,11 +130,17 @@ class Queues:
             holders[member.workload if member else None][uid] = Pod(member.part if member else "", whole)
         return dict(holders)
 
+    def _sum_services(self, namespace: str, holders: _Holders, demands: Demands) -> Amount:
+        generated = (
+            pod.amount for workload, pods in holders.items() if workload and workload.is_service for pod in pods.values()
+        )
+        others = (amount for amount, uids in demands.list_ungenerated() if self._workloads.has_service(namespace, uids))
+        return sum(chain(generated, others), Amount())
+
     def _read_gang(
         self, namespace: str, holders: _Holders, lost: Mapping[Workload, Amount], amount_of: _AmountOf, workload: Workload
     ) -> Gang | None:
-        job = self._workloads.job_of(namespace, workload)
-        if not workload.can_be_gang or (job and not job.can_be_gang):
+        if not self._workloads.can_be_gang(namespace, workload):
             return None
         started = holders.get(workload, {})
         ungated = (pod for pod in self.get(namespace).pods_of(workload) if not pod.was_gated)
@@ -216,6 +224,6 @@ def _unlimited_room(namespace: str) -> Room:
         amount_of=lambda _: Amount(),
         has_claims=lambda _: False,
         job_of=lambda _: None,
-        read_gangs=partial(Gangs, budget, Amount(), {}, read_gang=lambda _: None, growing=frozenset()),
+        read_gangs=partial(Gangs, budget, Taken(Amount(), Amount()), {}, read_gang=lambda _: None, growing=frozenset()),
         is_settled=True,
     )

@@ -75,7 +75,7 @@ class Retries:
     async def _advance(self, namespace: str) -> None:
         if self._queues.has_budget(namespace) and self._queues.get(namespace):
             with suppress(ApiUnavailable, ApiRejected):  # The review of each retried claim tries again.
-                await self._queues.look_up_workloads(namespace, self._usage.demands(namespace).sum_by_pod())
+                await self._queues.look_up_workloads(namespace, self._list_holders(namespace))
         queue = self._queues.get(namespace)
         if not queue or (room := self._queues.read_room(namespace)) is None:
             return
@@ -84,6 +84,17 @@ class Retries:
             self._due.add(namespace)
         for pod in pods:
             await self._retry(namespace, pod)
+
+    def _list_holders(self, namespace: str) -> list[str]:
+        """Returns the UIDs of the pods whose workloads must be known.
+
+        The watch omits a pod that has only `nvidia.com/gpu`, so each new one costs a list of the namespace's pods. Such pods are
+        therefore included only while room is idle: a service among them can show that the room is held in vain.
+        """
+        demands = self._usage.demands(namespace)
+        generated, others = list(demands.sum_by_pod()), [uid for _, uids in demands.list_ungenerated() for uid in uids]
+        room = self._queues.read_room(namespace) if others else None
+        return generated + others if room and self._queues.get(namespace).leaves_room_idle(room) else generated
 
     async def _retry(self, namespace: str, pod: WaitingPod) -> None:
         """Annotates the pod. If that has no effect, its queue returns it again."""

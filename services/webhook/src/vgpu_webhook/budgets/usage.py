@@ -9,7 +9,7 @@ server's.
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from urllib.parse import quote
 
@@ -148,7 +148,7 @@ class UsageCache:
         facts: BudgetFacts = kept["budget"]
         # A kept claim always has an allocation, which may be empty.
         observed = observe(kept if facts.is_allocated else {**kept, "status": {}}, self.amount_of)
-        return ObservedClaim(claim=observed.claim, origin=facts.origin, unknown=observed.unknown)
+        return replace(observed, origin=facts.origin)
 
     async def _reach(self, census: ClaimCount, floor: VersionFloor) -> bool:
         def has_claims() -> bool:
@@ -237,7 +237,8 @@ def observe(document: Document, amount_of: AmountOf) -> ObservedClaim:
         amount, unknown = Amount(), str(exc)
     metadata = document["metadata"]
     claim = ChargedClaim(uid=metadata["uid"], name=metadata["name"], amount=amount, is_allocated=is_allocated(document))
-    return ObservedClaim(claim=claim, origin=read_origin(document), unknown=unknown)
+    consumers = tuple(consumer["uid"] for consumer in fields.reserved_for(document))
+    return ObservedClaim(claim=claim, origin=read_origin(document), consumers=consumers, unknown=unknown)
 
 
 async def _list[T](api: KubeApi, path: str, query: dict[str, str], read: Callable[[Document], T]) -> tuple[list[T], int]:

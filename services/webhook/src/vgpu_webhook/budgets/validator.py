@@ -134,7 +134,6 @@ class BudgetValidator:
             await self._queues.wait_queued(review.namespace, pod)
         return _Write(
             observed=observed,
-            consumers=tuple(consumer["uid"] for consumer in consumers),
             is_dry_run=review.is_dry_run,
             floor=VersionFloor(claims=version_of(review.old_object), pods=version_of(pod or {})),
             waiting_pod=pod["metadata"]["uid"] if pod and observed.claim.slot else "",

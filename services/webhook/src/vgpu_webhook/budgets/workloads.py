@@ -6,7 +6,7 @@ while it waits. It lists a namespace's pods if it has missed one, as after a res
 
 import asyncio
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from functools import partial
@@ -16,7 +16,17 @@ from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL, Amount, UnscheduledPod
 from vgpu_kube.cluster.watched import Key, WatchCache
 from vgpu_kube.connection import Document, KubeApi
 from vgpu_kube.errors import ApiNotFound
-from vgpu_kube.pods.workloads import Job, Member, StatefulSet, Workload, count_stated, read_job, read_member, read_stateful_set
+from vgpu_kube.pods.workloads import (
+    Job,
+    Member,
+    StatefulSet,
+    Workload,
+    can_be_gang,
+    count_stated,
+    read_job,
+    read_member,
+    read_stateful_set,
+)
 from vgpu_webhook.budgets.policy.growth import Growth
 from vgpu_webhook.budgets.policy.losses import Losses
 from vgpu_webhook.budgets.policy.queue import PendingPod
@@ -88,6 +98,14 @@ class Workloads:
         job = self._find_controller(namespace, workload) if workload and workload.is_job else None
         return job if isinstance(job, Job) else None
 
+    def can_be_gang(self, namespace: str, workload: Workload) -> bool:
+        return can_be_gang(workload, partial(self._find_controller, namespace))
+
+    def has_service(self, namespace: str, pod_uids: Iterable[str]) -> bool:
+        """Whether one of the pods is known to belong to a service."""
+        members = (self.member_of(namespace, uid) for uid in pod_uids)
+        return any(member and member.workload.is_service for member in members)
+
     def count_stated(self, namespace: str, workload: Workload) -> dict[str, int]:
         """Returns how many pods the workload states for each of its parts."""
         members = known.statements.get(workload, {}) if (known := self._known.get(namespace)) else {}
@@ -111,7 +129,7 @@ class Workloads:
             return False
         uids = set(pod_uids)
         if unknown_pods := uids - known.members.keys():
-            listed = await self._list_pods(namespace)
+            listed = await self._list_pods(namespace, unknown_pods)
             known.members = dict.fromkeys(unknown_pods) | known.members
             for uid, member in listed.items():
                 known.add(uid, member)
@@ -132,13 +150,14 @@ class Workloads:
             return watched
         return known.controllers.get(controller) if (known := self._known.get(namespace)) else None
 
-    async def _list_pods(self, namespace: str) -> dict[str, Member | None]:
+    async def _list_pods(self, namespace: str, uids: Container[str]) -> dict[str, Member | None]:
+        """Reads the pods with `resourceClaims`, and those with these UIDs. A pod with only `nvidia.com/gpu` has none."""
         members: dict[str, Member | None] = {}
         async with aclosing(
             self._api.pages(f"/api/v1/namespaces/{namespace}/pods", query={"fieldSelector": _UNFINISHED})
         ) as pages:
             async for page in pages:
-                pods = (pod for pod in page["items"] if pod["spec"].get("resourceClaims"))
+                pods = (pod for pod in page["items"] if pod["spec"].get("resourceClaims") or pod["metadata"]["uid"] in uids)
                 members |= {pod["metadata"]["uid"]: read_member(pod) for pod in pods}
         return members
 

@@ -10,7 +10,8 @@ from vgpu_kube.scheduling.groups import group_name
 _JOB = ("batch", "Job")
 _STATEFUL_SET = ("apps", "StatefulSet")
 _REPLICAS = frozenset({("apps", "ReplicaSet"), ("apps", "DaemonSet"), ("", "ReplicationController")})
-_BUILT_IN = _REPLICAS | {_JOB, _STATEFUL_SET}
+_SERVICES = _REPLICAS | {_STATEFUL_SET}
+_BUILT_IN = _SERVICES | {_JOB}
 _ARGO_WORKFLOW = ("argoproj.io", "Workflow")
 _JOBSET, _LEADER_WORKER_SET = "jobset.sigs.k8s.io", "leaderworkerset.sigs.k8s.io"
 LEADER_WORKER_SET_LABEL = f"{_LEADER_WORKER_SET}/name"
@@ -41,6 +42,14 @@ class Workload(NamedTuple):
         """Whether its pods may need each other. A Deployment or DaemonSet is useful with any number of them."""
         return (self.api_group, self.kind) not in _REPLICAS
 
+    @property
+    def is_service(self) -> bool:
+        """Whether its pods keep their room forever.
+
+        A LeaderWorkerSet's groups do too, but are omitted: their leaders would each make the other groups look stuck.
+        """
+        return (self.api_group, self.kind) in _SERVICES
+
     def retries_denial(self, *, is_from_control_plane: bool) -> bool:
         """Whether its controller creates a denied pod again, however often that fails.
 
@@ -62,11 +71,12 @@ class Job(NamedTuple):
     pods: int
     completions: int
     has_succeeded_pods: bool
+    has_failed_indexes: bool
 
     @property
     def can_be_gang(self) -> bool:
-        """Whether its pods may need each other. They do not if one of them succeeds, or has to, before another one starts."""
-        return self.completions <= self.pods and not self.has_succeeded_pods
+        """Whether it may need all its pods at once. It does not if one ends for good, or has to, before another starts."""
+        return self.completions <= self.pods and not (self.has_succeeded_pods or self.has_failed_indexes)
 
 
 class StatefulSet(NamedTuple):
@@ -74,10 +84,12 @@ class StatefulSet(NamedTuple):
 
     uid: str
     pods: int
+    is_parallel: bool
 
     @property
     def can_be_gang(self) -> bool:
-        return True
+        """Whether its pods may need each other. With `OrderedReady` they do not: each must be Ready before the next exists."""
+        return self.is_parallel
 
 
 class Member(NamedTuple):
@@ -118,10 +130,16 @@ def read_jobset_name(pod: Document) -> str:
     return fields.labels(pod).get(f"{_JOBSET}/jobset-name", "")
 
 
+def can_be_gang(workload: Workload, find: Callable[[Workload], Job | StatefulSet | None]) -> bool:
+    """Whether neither the workload's kind nor its own Job or StatefulSet rules that out. `find` looks up a controller."""
+    controller = find(workload) if workload.is_job or workload.is_stateful_set else None
+    return workload.can_be_gang and (controller is None or controller.can_be_gang)
+
+
 def count_stated(members: Iterable[Member], find: Callable[[Workload], Job | StatefulSet | None]) -> dict[str, int]:
     """Returns how many pods each part of one workload has, as far as its members state that. `find` looks up a controller.
 
-    A part states nothing if one of its Jobs is no gang, because pods that have succeeded are not replaced.
+    A part states nothing if one of its Jobs is no gang, because pods that have ended for good are not replaced.
     """
     counts, shrinking = dict[str, int](), set[str]()
     for member in members:
@@ -134,7 +152,12 @@ def count_stated(members: Iterable[Member], find: Callable[[Workload], Job | Sta
 
 
 def read_stateful_set(stateful_set: Document) -> StatefulSet:
-    return StatefulSet(uid=stateful_set["metadata"]["uid"], pods=stateful_set["spec"].get("replicas", 1))
+    spec = stateful_set["spec"]
+    return StatefulSet(
+        uid=stateful_set["metadata"]["uid"],
+        pods=spec.get("replicas", 1),
+        is_parallel=spec.get("podManagementPolicy") == "Parallel",
+    )
 
 
 def read_job(job: Document) -> Job:
@@ -146,6 +169,7 @@ def read_job(job: Document) -> Job:
         pods=min(parallelism, completions),
         completions=completions,
         has_succeeded_pods=bool(fields.status(job).get("succeeded")),
+        has_failed_indexes=bool(fields.status(job).get("failedIndexes")),
     )
 
 

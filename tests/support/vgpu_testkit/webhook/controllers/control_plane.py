@@ -1,6 +1,7 @@
-"""Kubernetes' controllers in a namespace with a GPU budget, on the virtual clock, with the default client limits.
+"""Kubernetes' controllers under a GPU budget or a ResourceQuota, on the virtual clock, with the default client limits.
 
-Source: kubernetes v1.37.2, pkg/controller: job, replicaset, statefulset and resourceclaim; jobset v0.13.0; lws v1.0.0
+Source: kubernetes v1.37.2, pkg/controller: job, replicaset, statefulset and resourceclaim; jobset v0.13.0; lws v1.0.0;
+argo-workflows, `DEFAULT_REQUEUE_TIME`
 """
 
 import asyncio
@@ -35,7 +36,8 @@ from vgpu_webhook.budgets.service import Budgets
 _API_VERSIONS = {"Job": "batch/v1", "ReplicaSet": "apps/v1", "StatefulSet": "apps/v1"}
 _BACKOFFS_S = {"Job": (1.0, 60.0), "ReplicaSet": (0.005, 1000.0), "StatefulSet": (0.005, 1000.0), "claim": (0.005, 1000.0)}
 _BATCH_PERIODS_S = {"Job": 1.0, "ReplicaSet": 0.0, "StatefulSet": 0.0}
-_EVICTION_S = 20.0
+_OWNER_VERSIONS = _API_VERSIONS | {"Workflow": "argoproj.io/v1alpha1"}
+_EVICTION_S, _WORKFLOW_RETRY_S = 20.0, 10.0
 _WORKERS, _CLAIM_WORKERS = 5, 50
 _REQUEST_S, _BURST = 0.05, 30
 _REVIEW_S, _SCHEDULER_BACKOFF_S = 13.5, 1.0
@@ -46,13 +48,15 @@ class Workload:
     """Pods of `gib` GiB that run for `run_s`. Those of a gang begin only when all have started.
 
     `kind` is Job, ReplicaSet, "" for pods without an owner, or that of an operator, which gives up at a denial. A ReplicaSet is
-    deleted `run_s` after its first pod has started. An operator pauses for `pause_s` after each pod.
+    deleted `run_s` after its first pod has started. An operator pauses for `pause_s` after each pod. A Workflow retries.
 
-    Three more kinds state their size. A JobSet has a Job for each pod, and pauses like an operator. The next pod of a StatefulSet
-    with a pause comes that long after the last has started. So do all workers of a Group, of a LeaderWorkerSet, after its leader.
+    Three more kinds state their size. A JobSet has a Job for each pod, and pauses like an operator. A StatefulSet with a pause is
+    `OrderedReady`: a pod is Ready that long after its start, which can be never, and only then comes the next. The workers of a
+    Group, of a LeaderWorkerSet, follow its leader in the same way.
 
     With an infinite `run_s`, it has finished once all its pods run. A Job with `parallelism` runs in batches. Each pod has a
     scheduling gate for up to `gate_s`. With `replace_s`, a running gang loses a pod, and creates another after that time.
+    The first `failing` pods of a Job fail for good, as under `backoffLimitPerIndex`.
     """
 
     name: str
@@ -66,12 +70,14 @@ class Workload:
     parallelism: int | None = None
     gate_s: float = 0.0
     replace_s: float | None = None
+    failing: int = 0
     created: int = 0
     started_s: list[float] = field(default_factory=list)
     denials: int = 0
     ended: int = 0
     is_deleted: bool = False
     may_run: asyncio.Event = field(default_factory=asyncio.Event)
+    has_progressed: asyncio.Event = field(default_factory=asyncio.Event)
 
     @property
     def has_finished(self) -> bool:
@@ -81,7 +87,7 @@ class Workload:
     def missing(self) -> int:
         """How many pods its controller would create now."""
         if self.kind == "StatefulSet" and self.pause_s:
-            return int(len(self.started_s) == self.created < self.pods)
+            return int(len(self.started_s) == self.created < (1 if self.pause_s == inf else self.pods))
         return min(self.pods, self.ended + (self.parallelism or self.pods)) - self.created
 
 
@@ -124,18 +130,24 @@ class ControlPlane:
             if workload.kind in _API_VERSIONS:
                 await self._reconcile(workload, pods)
                 return
+            while workload.kind == "Workflow" and workload.created < workload.pods:
+                if not await self._create_pod(workload, pods):
+                    await self._bench.time.advance(_WORKFLOW_RETRY_S)
             while workload.created < workload.pods and await self._create_pod(workload, pods):
                 while workload.kind == "Group" and not workload.started_s:
                     await self._bench.time.advance(1)
                 await self._bench.time.advance(0 if workload.kind == "Group" and workload.created > 1 else workload.pause_s)
 
     async def _reconcile(self, workload: Workload, pods: asyncio.TaskGroup) -> None:
-        size = {"parallelism": workload.parallelism or workload.pods, "completions": workload.pods}
+        size: Object = {"parallelism": workload.parallelism or workload.pods, "completions": workload.pods}
         spec = size if workload.kind == "Job" else {"replicas": workload.pods}
+        spec |= {"podManagementPolicy": "Parallel"} if workload.kind == "StatefulSet" and not workload.pause_s else {}
         self._server.put(f"{workload.kind.lower()}s", {"metadata": self._metadata(workload.name), "spec": spec})
         for failures in count():
             while not workload.missing:
-                await self._bench.time.advance(workload.pause_s or 1)
+                workload.has_progressed.clear()
+                await workload.has_progressed.wait()
+                await self._bench.time.advance(workload.pause_s if 0 < workload.pause_s < inf else 1)
             async with self._workers[workload.kind]:
                 self._changed[workload.name].clear()
                 await self._slow_start(workload, pods)
@@ -161,12 +173,15 @@ class ControlPlane:
             pod = gated(pod)
         account = f"kube-system:{workload.kind.lower()}-controller" if workload.kind in _API_VERSIONS else "lab:operator"
         review = replace(creation("pods", pod), user=f"system:serviceaccount:{account}")
-        if (await self._dice.choice(self.replicas).backlog.validate_new_pod(_admit, review)).errors:
+        if not await self._admit_pod(workload, review):
             workload.denials += 1
             return False
         workload.created += 1
         pods.create_task(self._run_pod(workload, self._server.put("pods", pod), pods))
         return True
+
+    async def _admit_pod(self, workload: Workload, review: Review) -> bool:
+        return not (await self._dice.choice(self.replicas).backlog.validate_new_pod(_admit, review)).errors
 
     def _membership(self, workload: Workload) -> Object:
         """Returns the metadata of the workload's next pod. It creates the Job for that of a JobSet."""
@@ -176,7 +191,7 @@ class ControlPlane:
             self._server.put("jobs", {"metadata": self._metadata(name), "spec": {"parallelism": 1, "completions": 1}})
         elif kind == "Group":
             kind, marks = "StatefulSet", leader_worker_metadata(name, worker=workload.created, size=workload.pods)
-        owner = {"apiVersion": _API_VERSIONS.get(kind, "example.com/v1"), "kind": kind, "name": name, "controller": True}
+        owner = {"apiVersion": _OWNER_VERSIONS.get(kind, "example.com/v1"), "kind": kind, "name": name, "controller": True}
         return marks | {"ownerReferences": [owner | {"uid": metadata(name)["uid"]}]} if kind else {}
 
     async def _run_pod(self, workload: Workload, pod: Object, pods: asyncio.TaskGroup) -> None:
@@ -188,7 +203,10 @@ class ControlPlane:
         if claim is not None:
             await self._bind(workload, pod, claim)
             workload.started_s.append(self._bench.time.now_s)
-            if workload.replace_s is not None and len(workload.started_s) == workload.pods:
+            workload.has_progressed.set()
+            if len(workload.started_s) <= workload.failing:
+                await self._fail_index(workload, len(workload.started_s) - 1)
+            elif workload.replace_s is not None and len(workload.started_s) == workload.pods:
                 await self._bench.time.advance(_EVICTION_S)
                 pods.create_task(self._replace_pod(workload, workload.replace_s, pods))
             elif workload.run_s == inf:
@@ -206,6 +224,12 @@ class ControlPlane:
             workload.may_run.set()
         await workload.may_run.wait()
         await self._bench.time.advance(workload.run_s)
+
+    async def _fail_index(self, workload: Workload, index: int) -> None:
+        await self._bench.time.advance(1)
+        workload.ended += 1
+        job = self._server.get("jobs", workload.name, "lab")
+        self._server.put("jobs", job | {"status": job.get("status", {}) | {"failedIndexes": f"0-{index}" if index else "0"}})
 
     async def _replace_pod(self, workload: Workload, delay_s: float, pods: asyncio.TaskGroup) -> None:
         workload.replace_s = None
@@ -261,9 +285,11 @@ class ControlPlane:
 
     def _note_end(self, workload: Workload, pod: Object) -> None:
         workload.ended += 1
+        workload.has_progressed.set()
         if workload.kind in ("Job", "JobSet"):
             job = self._server.get("jobs", pod["metadata"]["ownerReferences"][0]["name"], "lab")
-            self._server.put("jobs", job | {"status": {"succeeded": job.get("status", {}).get("succeeded", 0) + 1}})
+            status = job.get("status", {})
+            self._server.put("jobs", job | {"status": status | {"succeeded": status.get("succeeded", 0) + 1}})
         elif workload.kind == "ReplicaSet":
             workload.is_deleted = True
             for name, changed in self._changed.items():
@@ -284,6 +310,28 @@ class ControlPlane:
     def _metadata(self, name: str) -> Object:
         now = datetime(2027, 1, 1, tzinfo=UTC) + timedelta(seconds=self._bench.time.now_s)
         return metadata(name) | {"creationTimestamp": f"{now:%Y-%m-%dT%H:%M:%SZ}"}
+
+
+class QuotaControlPlane(ControlPlane):
+    """Has a ResourceQuota instead of the webhook. It denies a pod that does not fit, and leaves the retry to its controller."""
+
+    def __init__(self, bench: Bench, dice: random.Random, quota_gib: int) -> None:
+        super().__init__(bench, dice, ())
+        self._left_gib = quota_gib
+
+    async def _admit_pod(self, workload: Workload, review: Review) -> bool:
+        if workload.gib > self._left_gib:
+            return False
+        self._left_gib -= workload.gib
+        return True
+
+    async def _run_pod(self, workload: Workload, pod: Object, pods: asyncio.TaskGroup) -> None:
+        await super()._run_pod(workload, pod, pods)
+        if pod["metadata"]["name"] not in self._server.names("pods"):
+            self._left_gib += workload.gib
+
+    async def _is_admitted(self, review: Review) -> bool:
+        return True
 
 
 async def _admit(_review: Review) -> AdmissionResponse:

@@ -3,7 +3,8 @@
 A pod is denied only if enough pods wait that will start before it in any case: those that rank higher and are no larger. So its
 controller has time to create it before its turn, and a denial does not change the order.
 
-* A workload that is larger than the budget keeps its further pods once its own waiting pods would fill the budget.
+* A workload that is larger than the budget keeps its further pods once its own waiting pods would fill the budget. If it states
+  no size, they must exceed the budget. Otherwise it would look like a gang that needs all of it.
 * A Job without a pod keeps all of them while a long queue is ahead of it. That costs it no place, because its first pods are as
   old as the Job.
 
@@ -58,6 +59,8 @@ def _has_enough_siblings(pod: WaitingPod, amount: Amount, own: Sequence[WaitingP
     job = room.job_of(pod.workload)
     if room.fits(ahead) or (job and room.budget.allows(amount.times(job.pods))):
         return False
+    if not (pod.member and pod.member.number) and pod.workload and pod.workload.can_be_gang:
+        return not room.budget.allows(ahead)
     return not room.budget.allows(ahead + amount) or (job is not None and queue.has_only(pod.workload))
 
 

@@ -15,10 +15,14 @@ from vgpu_webhook.budgets.policy.sentences import explain_failure
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ObservedClaim:
-    """A claim in a review or a list. If its size is not known, `unknown` says why, and the amount is zero."""
+    """A claim in a review or a list. If its size is not known, `unknown` says why, and the amount is zero.
+
+    `consumers` are the UIDs of the pods for which it is reserved.
+    """
 
     claim: ChargedClaim
     origin: ClaimOrigin
+    consumers: tuple[str, ...] = ()
     unknown: str = ""
 
     @property
@@ -35,13 +39,12 @@ class ObservedClaim:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Write:
-    """The creation of a claim, or its allocation for `consumers`, which are UIDs.
+    """The creation or the allocation of a claim.
 
     `waiting_pod` is the UID of the pod for which Kubernetes generates the claim. It is empty for any other write.
     """
 
     observed: ObservedClaim
-    consumers: tuple[str, ...] = ()
     waiting_pod: str = ""
     is_dry_run: bool = False
 
@@ -77,6 +80,17 @@ class Demands:
                 totals[origin.owner] = totals.get(origin.owner, Amount()) + amount
         return totals
 
+    def list_ungenerated(self) -> list[tuple[Amount, tuple[str, ...]]]:
+        """Returns the amounts of the claims that `sum_by_pod` omits, each with the UIDs of its pods.
+
+        Those are the claims that pods name, and those of a resize or of `nvidia.com/gpu`.
+        """
+        return [
+            (observed.claim.amount, (observed.origin.owner,) if observed.origin.owner else observed.consumers)
+            for observed in self.charged_claims
+            if not (observed.origin.owner and observed.origin.entry) and observed.claim.amount != Amount()
+        ]
+
     def find_starting_pod(self, write: Write) -> str:
         """Returns the UID of the pod that is charged with this write, or "". After a scheduling gate, that is an allocation."""
         claim, origin = write.observed.claim, write.observed.origin
@@ -94,7 +108,7 @@ class Demands:
 
     def _plan_allocation(self, write: Write) -> Demand:
         own = write.observed.sized()
-        names = {name for uid in write.consumers for name in self.deferrals.claims_of(uid)} - {own.name}
+        names = {name for uid in write.observed.consumers for name in self.deferrals.claims_of(uid)} - {own.name}
         claims = (own, *(replace(sibling, is_allocated=True) for sibling in self._pending(names)))
         return Demand(claims=claims, is_charged=self.deferred.isdisjoint(claim.name for claim in claims))
 

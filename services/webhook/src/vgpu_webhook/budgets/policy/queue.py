@@ -18,9 +18,9 @@ from typing import Any, NamedTuple
 from vgpu_kube.budgets import Amount, GpuBudget, UnscheduledPod, read_unscheduled_pod
 from vgpu_kube.cluster.kept import version_of
 from vgpu_kube.documents import Document
+from vgpu_kube.pods.gangs import Gangs
 from vgpu_kube.pods.workloads import Job, Member, Workload, read_member
 from vgpu_kube.scheduling.groups import group_name
-from vgpu_webhook.budgets.policy.gangs import Gangs
 
 _MOST_TURNS = 32  # for each line at a time
 # Something else can reject a claim, such as a ResourceQuota. A line with a turn unused for this long stalls, and holds no room.
@@ -146,6 +146,11 @@ class Queue:
     def is_blocked(self, room: Room) -> bool:
         """Whether pods wait, and none of them has a turn."""
         return bool(self) and not any(self._plan_turns(room, room.read_gangs()))
+
+    def leaves_room_idle(self, room: Room) -> bool:
+        """Whether a waiting pod fits, and yet none has a turn."""
+        amounts = (room.amount_of(need) for need in self._lines if not need.is_gated)
+        return any(amount is not None and room.fits(amount) for amount in amounts) and self.is_blocked(room)
 
     def find_obstacle(self, pod: WaitingPod, room: Room) -> WaitingPod | Workload | None:
         """Returns an earlier pod whose room this one would take, or a gang for which it must wait. None if it may start."""

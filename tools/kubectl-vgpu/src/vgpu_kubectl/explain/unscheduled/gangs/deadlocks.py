@@ -9,9 +9,13 @@ from contextlib import suppress
 from functools import cache, cached_property, partial
 from operator import attrgetter
 
+from vgpu_kube.budgets import Amount
 from vgpu_kube.documents import Document
+from vgpu_kube.pods.gangs import Gangs
 from vgpu_kube.pods.workloads import Job, StatefulSet, Workload, read_job, read_stateful_set, read_workload
 from vgpu_kube.scheduling.allocator import Undecided
+from vgpu_kubectl.advice.budgets import parse_budgets
+from vgpu_kubectl.advice.facts import Facts
 from vgpu_kubectl.explain.reasons import Cause, Reason
 from vgpu_kubectl.explain.unscheduled.gangs import sentences
 from vgpu_kubectl.explain.unscheduled.gangs.partial import (
@@ -19,9 +23,11 @@ from vgpu_kubectl.explain.unscheduled.gangs.partial import (
     Holders,
     PartialWorkload,
     find_partial,
+    list_awaited,
     read_gpu_pod,
     sort_holders,
 )
+from vgpu_kubectl.explain.unscheduled.gangs.rivals import NamespaceObjects, read_gangs
 from vgpu_kubectl.explain.unscheduled.placement import Placement
 from vgpu_kubectl.explain.unscheduled.tenant import scheduler_message
 from vgpu_kubectl.explain.unscheduled.tenant.limits import BUDGET_HAS_ROOM, SOONER
@@ -41,13 +47,16 @@ class Deadlocks:
         self._controllers = cache(self._read_controllers)
         self._partial = cache(self._find_partial)
         self._of_budget = cache(self._sort_budget)
+        self._facts = cache(partial(Facts, api))
+        self._gangs = cache(self._read_gangs)
+        self._awaited = cache(self._list_awaited)
         self._of_gpus: dict[tuple[str, Workload], Holders | None] = {}
 
     def explain(self, pod: Document, claims: Sequence[Document], found: Sequence[Reason], snapshot: Snapshot) -> list[Reason]:
         """Returns the reasons to add to those that were `found` for an unscheduled pod."""
         namespace, workload, causes = pod["metadata"]["namespace"], read_workload(pod), {reason.cause for reason in found}
         if any(reason.subject == BUDGET_HAS_ROOM for reason in found):
-            return self._explain_held(namespace, workload)
+            return self._explain_held(pod, claims)
         if Cause.BUDGET in causes:
             return _explain_holders(self._of_budget(namespace), workload, Cause.BUDGET)
         if Cause.OBSTACLE in causes or Cause.SHORTAGE not in causes or not (workload and workload.can_be_gang):
@@ -62,18 +71,35 @@ class Deadlocks:
         holders = self._of_gpus.get((namespace, workload))
         return _explain_holders(holders, workload, Cause.CAVEAT) if holders else []
 
-    def _explain_held(self, namespace: str, workload: Workload | None) -> list[Reason]:
-        """Explains a rejected pod that fits. Unless it lacks others of its own, it waits only if it would split a second gang.
-
-        Source: vgpu_webhook.budgets.policy.gangs
-        """
-        holders = self._of_budget(namespace)
-        others = [gang for gang in holders.partial if gang.workload != workload]
-        own = self._partial(namespace, workload, _IS_CHARGED) if workload else None
-        if not (others[1:] or (others and own and own.size - own.started > 1)):
+    def _explain_held(self, pod: Document, claims: Sequence[Document]) -> list[Reason]:
+        """Explains a rejected pod that fits, if the room is held for a gang."""
+        namespace = pod["metadata"]["namespace"]
+        if (gangs := self._gangs(namespace)) is None:
             return []
-        held = Reason(Cause.DEADLOCK, sentences.explain_held(others, holders), subject=BUDGET_HAS_ROOM)
-        return [held, Reason(Cause.OBSTACLE_REMEDY, SOONER)]
+        amount = sum(map(self._facts(namespace).calculator.charge, claims), Amount())
+        rival = gangs.find_rival(read_workload(pod), pod["metadata"].get("uid", ""), amount)
+        if not (rival and (gang := self._partial(namespace, rival, _IS_CHARGED))):
+            return []
+        held = sentences.explain_held(gang, self._awaited(namespace, rival))
+        return [Reason(Cause.DEADLOCK, held, subject=BUDGET_HAS_ROOM), Reason(Cause.OBSTACLE_REMEDY, SOONER)]
+
+    def _read_gangs(self, namespace: str) -> Gangs | None:
+        """Returns None if the namespace has no budget, or the user cannot read it."""
+        facts = self._facts(namespace)
+        with suppress(Forbidden, NotFound):
+            for budget in parse_budgets([self._api.get(f"/api/v1/namespaces/{namespace}")]):
+                objects = NamespaceObjects(
+                    pods=facts.objects("pods", namespace),
+                    claims=facts.objects("resourceclaims", namespace),
+                    templates=facts.objects("resourceclaimtemplates", namespace),
+                    find=partial(self._find_controller, namespace),
+                    charge=facts.calculator.charge,
+                )
+                return read_gangs(budget, objects)
+        return None
+
+    def _list_awaited(self, namespace: str, gang: Workload) -> list[str]:
+        return list_awaited(gang, self._pods[namespace].values())
 
     def _sort_budget(self, namespace: str) -> Holders:
         return self._sort(filter(_IS_CHARGED, self._pods.get(namespace, {}).values()), _IS_CHARGED)

@@ -7,7 +7,17 @@ from dataclasses import dataclass
 from vgpu_kube import fields
 from vgpu_kube.budgets import read_unscheduled_pod
 from vgpu_kube.documents import Document
-from vgpu_kube.pods.workloads import LEADER, Job, Member, StatefulSet, Workload, count_stated, read_jobset_name, read_member
+from vgpu_kube.pods.workloads import (
+    LEADER,
+    Job,
+    Member,
+    StatefulSet,
+    Workload,
+    can_be_gang,
+    count_stated,
+    read_jobset_name,
+    read_member,
+)
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.model.objects.workloads import owner_of
 
@@ -90,7 +100,7 @@ def find_partial(
     """Returns the workload of these pods, unless it is whole or no gang. `find` looks up a controller."""
     members = [pod.member for pod in pods if pod.member]
     workload = members[0].workload
-    if not workload.can_be_gang or (workload.is_job and (job := find(workload)) and not job.can_be_gang):
+    if not can_be_gang(workload, find):
         return None
     size = (Counter(member.part for member in members) | Counter(count_stated(members, find))).total()
     started = sum(map(has_started, pods))
@@ -114,3 +124,9 @@ def sort_holders(pods: Iterable[GpuPod], partial_of: Callable[[GpuPod], PartialW
             can_end = True
     oldest_first = sorted(partial.values(), key=lambda found: (found.created, found.namespace, found.workload))
     return Holders(partial=oldest_first, services=sorted(services), can_end=can_end)
+
+
+def list_awaited(gang: Workload, pods: Iterable[GpuPod]) -> list[str]:
+    """Returns the owners of those pods in a budget whose end the webhook awaits for the gang: all others that are no services."""
+    workloads = ((pod.owner, pod.member.workload if pod.member else None) for pod in pods if pod.is_charged)
+    return sorted({owner for owner, workload in workloads if not (workload and (workload == gang or workload.is_service))})

@@ -6,7 +6,7 @@ Nothing says whether a workload's pods need each other, so each sentence names t
 import shlex
 from collections.abc import Sequence
 
-from vgpu_kubectl.explain.unscheduled.gangs.partial import Holders, PartialWorkload
+from vgpu_kubectl.explain.unscheduled.gangs.partial import PartialWorkload
 from vgpu_kubectl.explain.unscheduled.tenant.limits import BUDGET
 from vgpu_kubectl.markup import markup
 from vgpu_kubectl.model.messages.explanation import Explanation, Part, Step
@@ -38,17 +38,19 @@ def explain_stuck_rival(gang: PartialWorkload, services: Sequence[str]) -> Expla
     return Explanation(explain_stuck(gang, services), _stop(gang, "in that case"))
 
 
-def explain_held(gangs: Sequence[PartialWorkload], holders: Holders) -> Explanation:
-    """Names the workloads for which a budget holds its free room."""
-    names = [f"{_name(gang)} ({gang.started} of {gang.size} pods started)" for gang in gangs]
+def explain_held(gang: PartialWorkload, awaited: Sequence[str]) -> Explanation:
+    """Names the workload for which a budget holds its free room, the `awaited` owners whose room that lacks, and the way out."""
     held = Explanation(
-        f"{BUDGET} has room for it, but holds that room for {listed(names)}",
+        f"{BUDGET} has room for it, but holds that room for {_name(gang)} ({gang.started} of {gang.size} pods started)",
         "otherwise two workloads could each wait forever for the other's part",
     )
-    if holders.can_end:
-        return held
-    lasting = f"the rest of the budget is held by pods that never end ({listed(holders.services)})" if holders.services else ""
-    return Explanation(held, lasting, _stop(gangs[-1], "if its other pods never start"))
+    if not (gang.waiting and awaited):
+        return Explanation(held, _release(gang, "if its other pods never start"))
+    return Explanation(
+        held,
+        f"that workload waits for the room of {listed(awaited)}",
+        _release(gang, "if that room is never freed, this wait never ends; in that case"),
+    )
 
 
 def explain_own_count(gang: PartialWorkload) -> Explanation:
@@ -67,6 +69,14 @@ def _count(gang: PartialWorkload) -> str:
 def _name(gang: PartialWorkload) -> str:
     name = f"{gang.workload.kind} {gang.namespace}/{gang.workload.name}"
     return f"group {gang.workload.uid} of {name}" if gang.workload.kind == "LeaderWorkerSet" else name
+
+
+def _release(gang: PartialWorkload, purpose: str) -> Part:
+    """Returns the step after which no room is held for the workload. A StatefulSet may be serving, so it keeps what fits."""
+    if not gang.workload.is_stateful_set:
+        return _stop(gang, purpose)
+    command = ("kubectl", "scale", f"statefulset/{gang.workload.name}", "-n", gang.namespace, f"--replicas={gang.started}")
+    return Step(f"{purpose}, scale {_name(gang)} down, which deletes its pods with the highest ordinals", (shlex.join(command),))
 
 
 def _stop(gang: PartialWorkload, purpose: str) -> Part:
