@@ -21,12 +21,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         parser.error("the demo requires Linux; run it in a Linux container or virtual machine")
     if chosen.hardware:
         return _check_hardware(parser, chosen)
-    if chosen.library:
-        parser.error("--library requires --hardware")
-    if chosen.skip_limits:
-        parser.error("--skip-limits requires --hardware")
-    if chosen.allow_busy:
-        parser.error("--allow-busy requires --hardware")
+    for option in ("library", "skip-limits", "skip-managed", "allow-busy"):
+        if getattr(chosen, option.replace("-", "_")):
+            parser.error(f"--{option} requires --hardware")
     return _run_demo(parser, chosen)
 
 
@@ -58,7 +55,11 @@ def _check_hardware(parser: argparse.ArgumentParser, chosen: argparse.Namespace)
     try:
         report_path = chosen.report or Path(_HARDWARE_REPORT)
         return check_hardware(
-            library_path=chosen.library, report_path=report_path, allow_busy=chosen.allow_busy, skips_limits=chosen.skip_limits
+            library_path=chosen.library,
+            report_path=report_path,
+            allow_busy=chosen.allow_busy,
+            skips_limits=chosen.skip_limits,
+            skips_managed=chosen.skip_managed,
         )
     except CannotCheck as exc:
         parser.exit(2, f"{parser.prog}: error: {exc}\n")
@@ -84,6 +85,7 @@ def _parser() -> argparse.ArgumentParser:
     limits = parser.add_mutually_exclusive_group()
     limits.add_argument("--library", type=Path, metavar="FILE", help="with --hardware, test this external libvgpu-control.so")
     limits.add_argument("--skip-limits", action="store_true", help="with --hardware, check only the GPU and its driver")
+    parser.add_argument("--skip-managed", action="store_true", help="with --hardware, allocate no managed (unified) memory")
     parser.add_argument("--allow-busy", action="store_true", help="with --hardware, also load a GPU that another job uses")
     parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
     return parser

@@ -119,6 +119,31 @@ def test_failure_of_the_builtin_library_names_the_way_back(node: Node) -> None:
     assert ("librarySet.image" in outcome.output, "kubectl" in outcome.output) == (True, False)
 
 
+def test_denial_of_what_seems_to_fit_is_no_reason_to_replace_the_library(node: Node) -> None:
+    node.fail("cuMemAllocPitch_v2", 2)
+
+    with start(node, has_limits=True) as running:
+        running.read_until("FAIL  route-pitch")
+        running.process.terminate()
+        outcome = running.finish()
+
+    assert [line for line in outcome.output.splitlines() if line.startswith("→")] == [
+        "→ no limit was exceeded, but memory that seemed to fit was rejected. The driver may need more for it than this test "
+        "expects; please report this output. If one of your programs runs out of memory, give it a larger share"
+    ]
+    assert "The memory limit may be too strict: route-pitch." in outcome.last_line
+
+
+def test_skip_managed_allocates_no_managed_memory_and_answers_the_questions(node: Node, native: Path) -> None:
+    node.fail("cuMemAllocManaged", 999)
+
+    outcome = run_with_library(node, native, "--skip-managed")
+
+    skipped = ("route-managed", "route-host-managed", "runtime", "compute-shared")
+    assert (outcome.code, outcome.not_passed) == (0, dict.fromkeys(skipped, "skip")), outcome.output
+    assert outcome.message("route-managed") == "omitted on request"
+
+
 def test_each_defect_fails_its_own_check(node: Node, native: Path) -> None:
     routes = ("pitch", "managed", "async", "pool", "vmm", "array")
 

@@ -4,6 +4,7 @@ import pytest
 
 from vgpu_hardware_check.policy.summary import Result, decide_result, discount_disturbed, format_last_line
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, passed, skipped
+from vgpu_kubectl.commands.selftest.policy.verdicts.remedies import TOO_STRICT
 
 
 def _warned(name):
@@ -84,6 +85,7 @@ def test_limit_is_verified_only_by_all_of_its_checks_on_an_idle_gpu(checks, memo
     ("check", "expected"),
     [
         (_warned("route-graph"), f"The memory limit has gaps: route-graph. {COMPUTE_HELD}"),
+        (failed("route-array", "found", TOO_STRICT), f"The memory limit may be too strict: route-array. {COMPUTE_HELD}"),
         (_failed("above-limit"), f"The memory limit does not hold: above-limit. {COMPUTE_HELD}"),
         (_failed("imported-memory"), f"The memory limit does not hold: imported-memory. {COMPUTE_HELD}"),
         (_failed("compute-gaps"), f"{MEMORY_HELD} The compute limit does not hold: compute-gaps."),

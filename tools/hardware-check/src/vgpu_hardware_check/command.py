@@ -28,7 +28,9 @@ _NO_GPU = 2
 _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-def check_hardware(*, library_path: Path | None, report_path: Path, allow_busy: bool, skips_limits: bool) -> int:
+def check_hardware(
+    *, library_path: Path | None, report_path: Path, allow_busy: bool, skips_limits: bool, skips_managed: bool
+) -> int:
     """Returns 0 if the check passes, 1 if it fails, 2 if no GPU can be read, and 3 if it is inconclusive.
 
     `library_path` is an external library. Without one, the check uses the built-in library.
@@ -44,7 +46,7 @@ def check_hardware(*, library_path: Path | None, report_path: Path, allow_busy: 
     progress = _Progress(report, has_library=library is not None)
     with _interruptible():
         try:
-            _check_gpu(progress, library, allow_busy=allow_busy)
+            _check_gpu(progress, library, allow_busy=allow_busy, skips_managed=skips_managed)
             _ignore_signals()
         except KeyboardInterrupt:
             progress.note_interrupt()
@@ -100,10 +102,12 @@ def _ignore_signals() -> None:
         signal.signal(number, lambda _number, _frame: None)  # with SIG_IGN, Python warns of a signal that is already pending
 
 
-def _check_gpu(progress: _Progress, library: LibraryFiles | None, *, allow_busy: bool) -> None:
+def _check_gpu(progress: _Progress, library: LibraryFiles | None, *, allow_busy: bool, skips_managed: bool) -> None:
     try:
         with tempfile.TemporaryDirectory(prefix="vgpu-hardware-", ignore_cleanup_errors=True) as folder:
-            options = sequence.Options(library=library, allow_busy=allow_busy, temporary_dir=folder)
+            options = sequence.Options(
+                library=library, allow_busy=allow_busy, uses_managed_memory=not skips_managed, temporary_dir=folder
+            )
             with run_worker(partial(sequence.run_checks, options)) as messages:
                 for message in messages:
                     progress.note(message)

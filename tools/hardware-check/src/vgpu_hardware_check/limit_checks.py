@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
@@ -21,7 +21,7 @@ from vgpu_kubectl.commands.selftest.policy.verdicts.share import validate_share
 from vgpu_state import container_abi
 from vgpu_state.container_abi import Library
 from vgpu_state.files.selftest_log import OUT_OF_MEMORY, ProbeStep, decode_results
-from vgpu_state.files.selftest_trials import LaunchResult, Lookup, QuestionResult, RouteResult, decode_trials
+from vgpu_state.files.selftest_trials import LaunchResult, Lookup, QuestionResult, RouteResult, TrialPlan, decode_trials
 from vgpu_state.files.vgpu_config import Slot, encode_limits
 
 _SCOPE = kinds.Scope(kind=kinds.SHARE, has_compute=True)
@@ -33,6 +33,13 @@ _BUSY = "retry when the CPUs and the GPU are idle; `top` and `nvidia-smi` show t
 _LEAST_FREE_BYTES = 2560 << 20  # the smaller limit, and room to exceed it
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Subject:
+    machine: Machine
+    library: LibraryFiles
+    plan: TrialPlan
+
+
 def why_no_room(machine: Machine, jobs: OtherJobs) -> str | None:
     """Returns a reason if the GPU would run out of memory before the library denies any."""
     free_bytes = machine.gpu.allocatable_bytes - jobs.desktop_bytes
@@ -41,23 +48,24 @@ def why_no_room(machine: Machine, jobs: OtherJobs) -> str | None:
     return None
 
 
-def check_limits(machine: Machine, library: LibraryFiles, jobs: OtherJobs) -> Iterator[Check]:
+def check_limits(machine: Machine, library: LibraryFiles, jobs: OtherJobs, *, uses_managed_memory: bool) -> Iterator[Check]:
     """Yields each check as soon as its trials have finished. `jobs` watches the GPU meanwhile."""
     # The larger limit has room for two contexts of any size.
     limit_bytes = 2 << 30 if 0 < machine.gpu.memory_bytes - jobs.desktop_bytes < 7 << 30 else 4 << 30
+    subject = _Subject(machine=machine, library=library, plan=replace(_PLAN, uses_managed_memory=uses_managed_memory))
     reported = set()
-    for check in _check_share(machine, library, limit_bytes, jobs):
+    for check in _check_share(subject, limit_bytes, jobs):
         if check.name not in reported:
             reported.add(check.name)
             yield _outside_cluster(check, library.kind)
     jobs.check_after_load()
 
 
-def _check_share(machine: Machine, library: LibraryFiles, limit_bytes: int, jobs: OtherJobs) -> Iterator[Check]:
-    yield from _validate_trials(_run(machine, library, "trials", limit_bytes, jobs), limit_bytes, library.kind)
-    *_, log = _run(machine, library, "resize", limit_bytes, jobs)
+def _check_share(subject: _Subject, limit_bytes: int, jobs: OtherJobs) -> Iterator[Check]:
+    yield from _validate_trials(_run(subject, "trials", limit_bytes, jobs), limit_bytes, subject.library.kind)
+    *_, log = _run(subject, "resize", limit_bytes, jobs)
     yield _validate_resize(log, limit_bytes)
-    yield from _check_loan(machine, library, limit_bytes)
+    yield from _check_loan(subject, limit_bytes)
 
 
 def _validate_trials(logs: Iterable[str], limit_bytes: int, library: Library) -> Iterator[Check]:
@@ -76,9 +84,9 @@ def _validate_finished(log: str, limit: routes.Limit) -> Iterator[Check]:
     yield from islice(questions.validate_questions(log, is_timed=True), len(decode_trials(log, QuestionResult)))
 
 
-def _run(machine: Machine, library: LibraryFiles, mode: str, limit_bytes: int, jobs: OtherJobs) -> Iterator[str]:
+def _run(subject: _Subject, mode: str, limit_bytes: int, jobs: OtherJobs) -> Iterator[str]:
     """Yields the log whenever it has grown, and at the end."""
-    with _start_limited(machine, library, mode, limit_bytes) as (running, _):
+    with _start_limited(subject, mode, limit_bytes) as (running, _):
         for has_output in running.follow():
             jobs.poll(running)
             if has_output:
@@ -87,19 +95,20 @@ def _run(machine: Machine, library: LibraryFiles, mode: str, limit_bytes: int, j
     yield running.log
 
 
-def _check_loan(machine: Machine, library: LibraryFiles, max_bytes: int) -> Iterator[Check]:
+def _check_loan(subject: _Subject, max_bytes: int) -> Iterator[Check]:
     share_bytes = max_bytes // 2
-    with _start_limited(machine, library, "borrower", share_bytes) as (borrower, root):
-        yield from check_loan(machine, borrower, partial(limited_probe.set_limit, str(root)), share_bytes=share_bytes)
+    with _start_limited(subject, "borrower", share_bytes) as (borrower, root):
+        yield from check_loan(subject.machine, borrower, partial(limited_probe.set_limit, str(root)), share_bytes=share_bytes)
 
 
 @contextmanager
-def _start_limited(machine: Machine, library: LibraryFiles, mode: str, limit_bytes: int) -> Iterator[tuple[Probe, Path]]:
+def _start_limited(subject: _Subject, mode: str, limit_bytes: int) -> Iterator[tuple[Probe, Path]]:
     """Yields the probe under the library, and the root of its container."""
+    machine, library = subject.machine, subject.library
     arguments = (limited_probe.__name__, mode, limit_bytes, *machine.snapshot.users)
     with (
         create_root(library, _limits_file(machine, limit_bytes, library.kind)) as root,
-        start_probe(machine, arguments, _PLAN, cwd=root, variables=plan_environment(library.kind)) as running,
+        start_probe(machine, arguments, subject.plan, cwd=root, variables=plan_environment(library.kind)) as running,
     ):
         yield running, root
 
@@ -129,7 +138,9 @@ def _outside_cluster(check: Check, library: Library) -> Check:
     if (check.name, check.result, library) == ("overhead", "pass", Library.EXTERNAL):
         return replace(check, message=f"{check.message}; {_REDIRECTED}")
     remedy = check.remedy
-    if check.result == "fail" and check.name not in (LOAN, RETURN):
+    if remedy == remedies.IS_CROWDED:
+        remedy = _BUSY
+    elif check.result == "fail" and check.name not in (LOAN, RETURN) and remedy != remedies.TOO_STRICT:
         remedy = remedies.find_driver_remedy(check.message) or (remedies.WAY_BACK if library is Library.BUILTIN else _FAILED)
     elif check.result == "skip" and remedy not in ("", timing.NEEDS_STATISTICS):
         remedy = _INSTALL_RUNTIME if remedy == questions.NAME_RUNTIME else _BUSY

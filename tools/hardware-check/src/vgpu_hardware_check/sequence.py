@@ -31,6 +31,7 @@ class Options:
 
     library: LibraryFiles | None
     allow_busy: bool
+    uses_managed_memory: bool
     temporary_dir: str
 
 
@@ -103,13 +104,13 @@ def _check_machine(machine: Machine, options: Options, send: Send) -> None:
     elif options.library is None:
         send(NotTested(subject=f"{_LIMITS}, because of --skip-limits"))
     else:
-        _send_all(_check_library(machine, options.library, jobs), send)
+        _send_all(_check_library(machine, options.library, jobs, uses_managed_memory=options.uses_managed_memory), send)
 
 
-def _check_library(machine: Machine, library: LibraryFiles, jobs: OtherJobs) -> Iterator[Check]:
+def _check_library(machine: Machine, library: LibraryFiles, jobs: OtherJobs, *, uses_managed_memory: bool) -> Iterator[Check]:
     if library.kind is Library.BUILTIN:
         yield gpu_checks.check_hooks(machine)
-    yield from check_limits(machine, library, jobs)
+    yield from check_limits(machine, library, jobs, uses_managed_memory=uses_managed_memory)
     yield check_samples(machine)
     jobs.check_after_load()
 

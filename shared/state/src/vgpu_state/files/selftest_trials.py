@@ -67,6 +67,7 @@ class PidSource(StrEnum):
 TIMED_QUESTIONS = (Question.COMPUTE_SHORT, Question.COMPUTE_GAPS, Question.COMPUTE_SHARED)
 SMALL_ALLOCATIONS = 1000
 BYPASSED_ROUTES = (AllocationRoute.PLAIN, AllocationRoute.VMM, AllocationRoute.POOL, AllocationRoute.GRAPH)
+MANAGED_ROUTES = (AllocationRoute.MANAGED, AllocationRoute.HOST_MANAGED)
 LAUNCH_FUNCTIONS = ("cuLaunchKernel", "cuLaunchKernelEx", "cuGraphLaunch")
 GRAPH_COUNT = 300
 
@@ -84,6 +85,7 @@ class TrialPlan:
     window_ms: int = 0
     reads_time_slice: bool = False
     asks_questions: bool = False
+    uses_managed_memory: bool = True
 
     @property
     def questions(self) -> list[Question]:
@@ -102,12 +104,14 @@ class RouteResult:
 
     POOL_REUSE has only the first and the last. A denial is not an `error`. `charged_bytes` is what the first allocation added to
     dmem.current. The `driver_` amounts bypass the enforcement library, and are read after the first allocation.
+    `is_omitted` means that the plan excludes the route.
     """
 
     route: str
     lookup: str
     error: str = ""
     is_supported: bool = True
+    is_omitted: bool = False
     total_bytes: int = 0
     free_bytes: int = 0
     first_bytes: int = 0

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from enum import StrEnum
 
 from vgpu_kubectl.commands.selftest.policy.check import Check, skipped
+from vgpu_kubectl.commands.selftest.policy.verdicts.remedies import TOO_STRICT
 from vgpu_kubectl.commands.selftest.policy.verdicts.timing import INCONCLUSIVE
 from vgpu_state.files.selftest_trials import TIMED_QUESTIONS, Question
 
@@ -73,8 +74,14 @@ def _is_inconclusive(check: Check) -> bool:
 
 def _describe_limit(limit: str, checks: Sequence[Check]) -> str:
     own = [check for check in checks if check.name.startswith(_LIMITS[limit])]
-    for result, verdict in (("fail", "does not hold"), ("warn", "has gaps")):
-        if causes := [check.name for check in own if check.result == result]:
-            return f"The {limit} limit {verdict}: {', '.join(causes)}."
+    failures = [check for check in own if check.result == "fail"]
+    verdicts = {
+        "does not hold": [check for check in failures if check.remedy != TOO_STRICT],
+        "may be too strict": failures,
+        "has gaps": [check for check in own if check.result == "warn"],
+    }
+    for verdict, causes in verdicts.items():
+        if causes:
+            return f"The {limit} limit {verdict}: {', '.join(check.name for check in causes)}."
     is_complete = any(check.name == _LAST_CHECK for check in checks) and not any(map(_is_inconclusive, own))
     return f"The {limit} limit {'held' if is_complete and not _is_disturbed(checks) else 'is not verified'}."

@@ -1,4 +1,4 @@
-"""The questions about how the driver accounts for memory. None of the trials takes more of the GPU than the share."""
+"""The questions about how the driver accounts for memory. By default, no trial takes more of the GPU than the share."""
 
 import os
 import time
@@ -63,16 +63,18 @@ def grow_pool(result: QuestionResult) -> QuestionResult:
     return replace(result, size_bytes=_POOL_BYTES, counted_bytes=counted_bytes, is_allowed=is_allowed)
 
 
-def deny_context(result: QuestionResult) -> QuestionResult:
+def deny_context(result: QuestionResult, *, filler: AllocationRoute) -> QuestionResult:
     """Creates a further context in a full share. `counted_bytes` is what remains of it.
 
-    The library tolerates each process's first context. Unused managed memory fills the share, because it takes none of the GPU.
+    The library tolerates each process's first context. The route `filler` fills the share. Unused managed memory takes none of
+    the GPU. With any other, the trial exceeds the share by the context for a moment.
     """
-    gpu = open_device(abi.CU_DEVICE_ATTRIBUTE_MANAGED_MEMORY, "managed memory")
+    allocate, attribute = routes.ALLOCATORS[filler]
+    gpu = OpenDevice(Lookup.DLSYM) if attribute is None else open_device(attribute, f"{filler} memory")
     free_bytes = read_free_bytes(gpu)
     if free_bytes <= _MARGIN_BYTES:
         raise Unanswerable("the first context fills the share")
-    with routes.ALLOCATORS[AllocationRoute.MANAGED][0](gpu, free_bytes - _MARGIN_BYTES):
+    with allocate(gpu, free_bytes - _MARGIN_BYTES):
         if _try(gpu, "cuCtxCreate_v3", None, 0, 0, gpu.device):
             return replace(result, is_allowed=True)
     for _ in range(_RETURN_POLLS):

@@ -8,7 +8,7 @@ from pathlib import Path
 from vgpu_selftest.libcuda import CudaFailed
 from vgpu_selftest.process import run_once
 from vgpu_selftest.questions import capture, costs, imports, memory, pacing, runtime
-from vgpu_state.files.selftest_trials import Question, QuestionResult, TrialPlan
+from vgpu_state.files.selftest_trials import AllocationRoute, Question, QuestionResult, TrialPlan
 
 _Trial = Callable[[QuestionResult], QuestionResult]
 
@@ -29,6 +29,7 @@ def ask_questions(plan: TrialPlan, limit_bytes: int, root: Path) -> Iterator[Que
 def plan_trials(plan: TrialPlan, limit_bytes: int, root: Path) -> dict[Question, _Trial]:
     timeout_s = plan.timeout_s + plan.launch_trial_s
     short_window_ms = plan.window_ms // 2
+    filler = AllocationRoute.MANAGED if plan.uses_managed_memory else AllocationRoute.PLAIN
 
     def isolated(trial: _Trial) -> _Trial:
         return partial(run_once, trial, timeout_s=timeout_s)
@@ -38,7 +39,7 @@ def plan_trials(plan: TrialPlan, limit_bytes: int, root: Path) -> dict[Question,
         Question.OWN_PID: isolated(partial(memory.find_pid_source, root=root)),
         Question.POOL_GROWTH: isolated(memory.grow_pool),
         Question.CAPTURE: isolated(capture.work_during_capture),
-        Question.DENIED_CONTEXT: isolated(memory.deny_context),
+        Question.DENIED_CONTEXT: isolated(partial(memory.deny_context, filler=filler)),
         Question.GRAPH_REUSE: isolated(memory.reuse_graph_memory),
         Question.IMPORTED_MEMORY: partial(imports.import_memory, timeout_s=timeout_s),
         Question.PROCESS_LIST: isolated(costs.time_process_list),

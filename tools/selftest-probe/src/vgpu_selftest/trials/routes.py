@@ -1,5 +1,6 @@
 """Each way to allocate GPU memory, as a context manager that returns the memory to the driver when it exits."""
 
+import math
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from ctypes import byref, c_size_t
@@ -11,10 +12,13 @@ from vgpu_state.files.selftest_trials import AllocationRoute
 
 Allocator = Callable[[OpenDevice, int], AbstractContextManager[None]]
 
-# Every size is a multiple of this: one layer of an array.
+# Every size is a multiple of this.
 UNIT_BYTES = 16 << 20
 _ROW_BYTES = 64 << 10
-_ARRAY_SIDE, _MAX_2D_SIDE = 1024, 16384
+# The driver pads each side of an array by undocumented rules, such as the depth to a multiple of 16. A slice of these arrays has
+# only 256 KiB, so each side is a multiple of 64, and even padding to a multiple of 256 slices adds less than a trial's margin.
+_SIDES_3D, _SIDES_2D = (128, 128), (16384,)
+_MAX_SLICES = 4096  # Maxwell's largest depth
 _ELEMENT, _ELEMENT_BYTES = (abi.CU_AD_FORMAT_FLOAT, 4), 16  # four channels
 
 
@@ -100,23 +104,13 @@ def _vmm(gpu: OpenDevice, size_bytes: int) -> Iterator[None]:
 
 
 @contextmanager
-def _array(gpu: OpenDevice, size_bytes: int) -> Iterator[None]:
-    shape = abi.CUDA_ARRAY3D_DESCRIPTOR(_ARRAY_SIDE, _ARRAY_SIDE, size_bytes // UNIT_BYTES, *_ELEMENT)
-    array = gpu.get("cuArray3DCreate_v2", byref(shape))
-    yield
-    gpu.call("cuArrayDestroy", array)
-
-
-@contextmanager
-def _array_2d(gpu: OpenDevice, size_bytes: int) -> Iterator[None]:
-    """Allocates 2D arrays.
-
-    A depth of 0 makes an array 2D, as in cudaMallocArray. Its height is limited, so a large size takes several arrays.
-    """
-    rows = size_bytes // (_MAX_2D_SIDE * _ELEMENT_BYTES)
+def _arrays(gpu: OpenDevice, size_bytes: int, *, sides: tuple[int, ...]) -> Iterator[None]:
+    """Allocates arrays with these `sides` and one more, the last. That is limited, so a large size takes several arrays."""
+    slices = size_bytes // (math.prod(sides) * _ELEMENT_BYTES)
     with ExitStack() as undo:
-        for first_row in range(0, rows, _MAX_2D_SIDE):
-            shape = abi.CUDA_ARRAY3D_DESCRIPTOR(_MAX_2D_SIDE, min(rows - first_row, _MAX_2D_SIDE), 0, *_ELEMENT)
+        for first in range(0, slices, _MAX_SLICES):
+            width, height, depth, *_ = *sides, min(slices - first, _MAX_SLICES), 0  # a depth of 0 makes an array 2D
+            shape = abi.CUDA_ARRAY3D_DESCRIPTOR(width, height, depth, *_ELEMENT)
             undo.callback(gpu.call, "cuArrayDestroy", gpu.get("cuArray3DCreate_v2", byref(shape)))
         yield
 
@@ -159,7 +153,7 @@ ALLOCATORS: dict[AllocationRoute, tuple[Allocator, int | None]] = {
     AllocationRoute.POOL: (_pool, _POOLS),
     AllocationRoute.POOL_REUSE: (_pool, _POOLS),
     AllocationRoute.VMM: (_vmm, abi.CU_DEVICE_ATTRIBUTE_VIRTUAL_MEMORY_MANAGEMENT_SUPPORTED),
-    AllocationRoute.ARRAY: (_array, None),
-    AllocationRoute.ARRAY_2D: (_array_2d, None),
+    AllocationRoute.ARRAY: (partial(_arrays, sides=_SIDES_3D), None),
+    AllocationRoute.ARRAY_2D: (partial(_arrays, sides=_SIDES_2D), None),
     AllocationRoute.GRAPH: (_graph, _POOLS),
 }

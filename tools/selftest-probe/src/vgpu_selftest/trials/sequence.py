@@ -11,6 +11,7 @@ from vgpu_selftest.trials import cgroup, compute, device, memory, time_slice
 from vgpu_state.files.selftest_trials import (
     BYPASSED_ROUTES,
     LAUNCH_FUNCTIONS,
+    MANAGED_ROUTES,
     AllocationRoute,
     DeviceResult,
     LaunchResult,
@@ -36,6 +37,8 @@ def _share_trials(plan: TrialPlan, limit_bytes: int, cgroup_dir: Path | None) ->
     own_cgroup = cgroup_dir or cgroup.find_own()
 
     def try_route(route: AllocationRoute, lookup: Lookup, within_bytes: int) -> RouteResult:
+        if route in MANAGED_ROUTES and not plan.uses_managed_memory:
+            return RouteResult(route=route, lookup=lookup, is_omitted=True)
         measure = partial(memory.measure, limit_bytes=within_bytes, cgroup_dir=own_cgroup)
         return _isolated(measure, RouteResult(route=route, lookup=lookup), plan.timeout_s)
 

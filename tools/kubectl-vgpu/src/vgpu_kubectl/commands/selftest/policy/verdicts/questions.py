@@ -92,7 +92,7 @@ def _validate_context(result: QuestionResult) -> Check:
 def _validate_graphs(result: QuestionResult) -> Check:
     graphs = f"two graphs of {mib(result.size_bytes)}"
     if not result.is_allowed:
-        return _verdict(result, f"{graphs} could not run in turn", holds=False)
+        return failed(result.question, f"{graphs} could not run in turn", remedies.TOO_STRICT)
     holds = result.counted_bytes < result.size_bytes * 3 // 2
     return _verdict(result, f"{graphs} in turn took {'' if holds else 'at least '}{mib(result.counted_bytes)}", holds=holds)
 

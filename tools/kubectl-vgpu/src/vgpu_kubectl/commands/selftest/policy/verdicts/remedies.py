@@ -26,6 +26,7 @@ NOT_IN_DRIVER = markup(
     "the GPU driver does not enforce the share's memory limit; run `kubectl vgpu doctor`, and check dra-plugin's log"
 )
 GPU_IS_BUSY = markup("retry on a GPU with less usage; `kubectl vgpu top` shows it")
+IS_CROWDED = markup("other processes use the share's memory; `kubectl vgpu top` shows them")
 MPS = markup(
     "check the log of the node's vgpu-mps pod, and that the GPU's other pods run as the same user: docs/use/device-plugin.md"
 )
@@ -33,9 +34,13 @@ NO_RESULT = "the probe stopped responding"
 
 DEFECTIVE = markup(t"the enforcement library is defective; install another build: {_LIBRARY_PAGE}")
 WAY_BACK = markup(
-    t"the built-in enforcement library may not work with this GPU or driver; please report this output, and meanwhile set the "
-    t"Helm value librarySet.image to use the external library (kustomize: components/library-set): "
-    t"{_LIBRARY_PAGE}#use-upstreams-library"
+    t"the built-in enforcement library, or this test, may not work with this GPU or driver; please report this output. If your "
+    t"programs are affected, set the Helm value librarySet.image to use the external library, which has gaps of its own "
+    t"(kustomize: components/library-set): {_LIBRARY_PAGE}#use-upstreams-library"
+)
+TOO_STRICT = (
+    "no limit was exceeded, but memory that seemed to fit was rejected. The driver may need more for it than this test expects; "
+    "please report this output. If one of your programs runs out of memory, give it a larger share"
 )
 _KNOWN_GAP = markup(
     t"known gaps of the external library do not fail the test; check if your programs are affected: {_LIBRARY_PAGE}"

@@ -5,20 +5,17 @@ from dataclasses import dataclass, replace
 
 from vgpu_kubectl.commands.selftest.policy.check import Check, failed, mib, passed, skipped
 from vgpu_kubectl.commands.selftest.policy.verdicts import remedies
-from vgpu_kubectl.markup import markup
 from vgpu_state.container_abi import Library
-from vgpu_state.files.selftest_trials import AllocationRoute, RouteResult
+from vgpu_state.files.selftest_trials import MANAGED_ROUTES, AllocationRoute, RouteResult
 
-_MANAGED = (AllocationRoute.MANAGED, AllocationRoute.HOST_MANAGED)
 # With oversubscription, the library moves these to host memory. The others cannot leave the GPU.
-_PLAIN = (*_MANAGED, AllocationRoute.PLAIN, AllocationRoute.PITCH)
+_PLAIN = (*MANAGED_ROUTES, AllocationRoute.PLAIN, AllocationRoute.PITCH)
 _SPILLING = {Library.BUILTIN: _PLAIN, Library.EXTERNAL: (*_PLAIN, AllocationRoute.ASYNC), None: _PLAIN}
 _TOLERATED_BYTES = 1 << 30  # by which the built-in library lets those exceed the resident part
 _UNLIMITED_IN_EXTERNAL = (AllocationRoute.HOST_MANAGED, AllocationRoute.ARRAY_2D, AllocationRoute.GRAPH)
 _ARRAYS = (AllocationRoute.ARRAY, AllocationRoute.ARRAY_2D)
 _ARRAY_OVERCOUNT = 8  # the external library takes an element's size in bits for its size in bytes
 _HELD_BACK_BYTES = 6 << 20  # the most by which the built-in library reports less than the GPU has free
-_IS_CROWDED = markup("other processes use the share's memory; `kubectl vgpu top` shows them")
 _SEVERITY = ("pass", "skip", "warn", "fail")
 
 
@@ -35,6 +32,8 @@ def validate_route(name: str, results: Sequence[RouteResult], limit: Limit) -> C
     """Returns the worst result among a route's lookups. The message names the lookup if their results differ."""
     if not results:
         return remedies.report_error(name, remedies.NO_RESULT)
+    if any(result.is_omitted for result in results):
+        return skipped(name, "omitted on request")
     checks = {result.lookup: _validate_result(name, result, limit) for result in results if result.is_supported}
     if not checks:
         return skipped(name, "the GPU or its driver does not support this route")
@@ -48,7 +47,7 @@ def proves_limit(result: RouteResult, limit: Limit) -> bool:
     """Returns whether an allocation was denied by the limit, and not by a full GPU. The driver never denies managed memory."""
     if not result.above_bytes or result.is_above_allowed:
         return False
-    return result.route in _MANAGED or _has_room(result, result.above_bytes, limit)
+    return result.route in MANAGED_ROUTES or _has_room(result, result.above_bytes, limit)
 
 
 def explain_crowded_gpu(name: str, results: Sequence[RouteResult], limit: Limit) -> Check | None:
@@ -59,8 +58,13 @@ def explain_crowded_gpu(name: str, results: Sequence[RouteResult], limit: Limit)
     """
     for result in results:
         is_of_gpu = 0 < result.driver_free_bytes - result.free_bytes <= _HELD_BACK_BYTES
-        if result.route in _MANAGED and result.is_above_allowed and is_of_gpu and result.driver_total_bytes > limit.total_bytes:
-            return failed(name, f"the GPU itself has only {mib(result.driver_free_bytes)} free", _IS_CROWDED)
+        if (
+            result.route in MANAGED_ROUTES
+            and result.is_above_allowed
+            and is_of_gpu
+            and result.driver_total_bytes > limit.total_bytes
+        ):
+            return failed(name, f"the GPU itself has only {mib(result.driver_free_bytes)} free", remedies.IS_CROWDED)
     return None
 
 
@@ -78,7 +82,9 @@ def explain_denial(name: str, result: RouteResult, size_bytes: int, limit: Limit
     own_bytes = result.first_bytes if result.is_first_allowed else 0
     if not _has_room(result, size_bytes - own_bytes, limit):
         message = f"{denial}, because the GPU itself has only {mib(result.driver_free_bytes + own_bytes)}"
-        return failed(name, message, _IS_CROWDED)
+        return failed(name, message, remedies.IS_CROWDED)
+    if limit.library is Library.BUILTIN:
+        return failed(name, denial, remedies.TOO_STRICT)
     if result.route in _ARRAYS and size_bytes * _ARRAY_OVERCOUNT > result.free_bytes:
         return _gap(name, denial, limit)
     return _fault(name, denial, limit)
@@ -95,7 +101,7 @@ def _validate_result(name: str, result: RouteResult, limit: Limit) -> Check:
         return explain_denial(name, result, result.first_bytes, limit)
     if result.route == AllocationRoute.POOL_REUSE:
         return _validate_reuse(name, result, limit)
-    if result.route in _MANAGED and not limit.library:
+    if result.route in MANAGED_ROUTES and not limit.library:
         outcome = "allowed" if result.is_above_allowed else "rejected"
         return skipped(name, f"not judged, because this share does not limit managed memory: {_attempt(result)} was {outcome}")
     return _validate_counting(name, result, limit) or _validate_fill(name, result, limit)
@@ -104,7 +110,8 @@ def _validate_result(name: str, result: RouteResult, limit: Limit) -> Check:
 def _validate_reuse(name: str, result: RouteResult, limit: Limit) -> Check:
     if result.is_fill_allowed:
         return passed(name, f"reused {mib(result.fill_bytes)} that a pool had cached")
-    return _gap(name, f"{mib(result.fill_bytes)} that a pool had cached was rejected", limit)
+    denial = f"{mib(result.fill_bytes)} that a pool had cached was rejected"
+    return failed(name, denial, remedies.TOO_STRICT) if limit.library is Library.BUILTIN else _gap(name, denial, limit)
 
 
 def _validate_counting(name: str, result: RouteResult, limit: Limit) -> Check | None:
