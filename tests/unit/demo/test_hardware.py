@@ -57,7 +57,7 @@ def test_each_model_passes_and_its_report_loads_as_the_same_gpu(tmp_path: Path, 
     assert outcome.report["model"]["unsupported"] == read_model(name)["unsupported"]
 
 
-@pytest.mark.parametrize("release", ["0.10.0", "0.11.0"])
+@pytest.mark.parametrize("release", ["0.10.0", "0.11.0", "0.12.0"])
 def test_report_of_a_release_loads_as_a_gpu(tmp_path: Path, native: Path, release: str) -> None:
     node = build_node(tmp_path, fixture=str(Path(__file__).with_name(f"hardware-report-{release}.json")), native=native)
 

@@ -101,7 +101,7 @@ def allocate(route: str, mib: int) -> list[tuple[object, ...]]:
         call("cuCtxSetLimit", 2, usual + size)
         get("cuModuleLoadData", PTX + b".entry grab() { call malloc; }")  # which makes the driver allocate it
         return [("cuCtxSetLimit", 2, usual)]
-    shape = {"array": (256, 256, mib), "array-2d": (65536, mib, 0)}[route]  # of four floats each
+    shape = {"array": (4096, mib, 16), "array-2d": (65536, mib, 0)}[route]  # of four floats each, without padding
     return [("cuArrayDestroy", get("cuArray3DCreate", struct.pack("3Q4I", *shape, 0x20, 4, 0, 0)))]
 
 

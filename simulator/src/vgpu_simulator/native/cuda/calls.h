@@ -33,7 +33,8 @@ static inline size_t pitch_of(size_t width)
     return product(width / 512 + (width % 512 != 0), 512);
 }
 
-/* 0 for an invalid descriptor. A height or depth of 0 means that the array has fewer dimensions. */
+/* 0 for an invalid descriptor. A height or depth of 0 means that the array has fewer dimensions. The depth of a 3D array is padded
+ * to a multiple of 16. Source: NVIDIA's user-mode driver; an H200 rejected such an array accordingly. */
 static inline size_t array_bytes(const CUDA_ARRAY3D_DESCRIPTOR *shape)
 {
     static const unsigned char channel_bytes[] = {
@@ -43,7 +44,8 @@ static inline size_t array_bytes(const CUDA_ARRAY3D_DESCRIPTOR *shape)
     };
     if (shape == NULL || shape->Format >= sizeof channel_bytes || shape->NumChannels == 3 || shape->NumChannels > 4)
         return 0;
-    size_t elements = product(product(shape->Width, shape->Height ?: 1), shape->Depth ?: 1);
+    size_t planes = shape->Depth == 0 ? 1 : product((shape->Depth - 1) / 16 + 1, 16);
+    size_t elements = product(product(shape->Width, shape->Height ?: 1), planes);
     return product(elements, shape->NumChannels * channel_bytes[shape->Format]);
 }
 
