@@ -13,7 +13,7 @@ SYFT := build/syft
 REQUIRE := @sh tests/check_requirements.sh
 
 .DEFAULT_GOAL := help
-.PHONY: help check has-compiler has-docker has-git has-helm one-node venv bytecode native library library-layout format-library lint-library test-library test-library-platforms demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-runner test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table pod-start budget-latency test-benchmarks packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
+.PHONY: help check has-compiler has-docker has-git has-helm one-node venv bytecode native library library-layout format-library lint-library test-library test-library-platforms demo demo-native test test-faults test-simulator test-privileged mutants test-restricted test-runner test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table pod-start budget-latency test-benchmarks test-gpu test-gpu-simulated gpu-suite gpu-suite-folder packages playground cluster kueue test-kueue autoscalers test-autoscalers placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
 
 ##@ Try it
 
@@ -42,7 +42,7 @@ LOCAL_TESTS = $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not ren
 TESTS :=
 FAULT_TESTS := tests/system/faults tests/statemachine
 SIMULATOR_TESTS := $(addprefix tests/unit/,native kubelet runtime simulator demo placement)
-OTHER_SUITES := $(addprefix tests/,autoscalers benchmarks browser cluster containerd images kueue library nvidia prometheus schedulers vm)
+OTHER_SUITES := $(addprefix tests/,autoscalers benchmarks browser cluster containerd gpu images kueue library nvidia prometheus schedulers vm)
 test: has-compiler has-git $(READY) native  ## the tests that need no root, user namespaces or containerd, except those of test-faults and test-simulator (TESTS selects paths; WORKERS=4)
 	$(LOCAL_TESTS) $(or $(TESTS),$(addprefix --ignore ,$(FAULT_TESTS) $(SIMULATOR_TESTS) $(OTHER_SUITES)))
 
@@ -255,6 +255,32 @@ guest-runc:
 	bash tests/vm/run.sh -k "not crun"
 guest-selinux:
 	VM_LSM=selinux bash tests/vm/run.sh
+
+##@ Tests on a GPU
+
+# Only the command line sets it, because some providers forbid managed memory.
+MANAGED :=
+test-gpu: $(READY) native  ## the tests on this machine's idle GPU (root, PyTorch, JAX, CuPy, nvcc, after `make containerd`; ONLY="memory node" selects modules; MANAGED=1 also uses managed memory)
+	VGPU_SIMULATED_GPU= VGPU_MANAGED_MEMORY=$(MANAGED) $(BIN)/python -m pytest -v -rfEP $(or $(ONLY:%=tests/gpu/test_%.py),tests/gpu)
+
+# It runs the packed suite, so that a part that the pack lacks shows here.
+test-gpu-simulated: gpu-suite-folder  ## those of them that a simulated GPU can run (root, after `make containerd`; ONLY selects modules)
+	VGPU_SIMULATED_GPU=1 $(GPU_SUITE)/run $(ONLY) -q -ra -m "not gpu"
+
+GPU_SUITE := build/vgpu-gpu-suite
+gpu-suite-folder: $(READY) native
+	rm -rf $(GPU_SUITE)
+	PYTHONPATH=tests/support $(BIN)/python -m vgpu_testkit.gpu.pack $(GPU_SUITE)
+
+# Python and containerd take minutes to compress, so they are an xz stream of their own. It lacks the two blocks that end a tar file.
+LARGE_PARTS := vgpu-gpu-suite/python vgpu-gpu-suite/checkout/build/packed-programs
+$(GPU_SUITE).large.xz: $(READY) tests/support/vgpu_testkit/gpu/pack.py | gpu-suite-folder
+	bash -o pipefail -c 'tar -C build --blocking-factor=1 -c $(LARGE_PARTS) | head -c -1024 | xz --x86 --lzma2=preset=2,dict=128M >$@.new'
+	mv $@.new $@
+
+gpu-suite: gpu-suite-folder $(GPU_SUITE).large.xz  ## test-gpu as build/vgpu-gpu-suite.tar.xz, for a machine without a network (after `make containerd`)
+	cp $(GPU_SUITE).large.xz $(GPU_SUITE).tar.xz
+	tar -C build $(LARGE_PARTS:%=--exclude=%) -cI 'xz -1' vgpu-gpu-suite >>$(GPU_SUITE).tar.xz
 
 ##@ Programs that tests need
 

@@ -97,6 +97,8 @@ def _affected_by(path: str) -> tuple[str, str] | None:
     match path.split("/"):
         case [name] if name.endswith(".md"):
             return f"{_PAGES} tests/compatibility/test_versions.py", "render cluster"
+        case ["tests", "gpu", *_]:
+            return rules_of_tests, "containerd"
         case ["tests", suite, *_] if suite in _OTHER_SUITES:
             return rules_of_tests, suite
         case ["tests", suite, *_, name] if suite in _FAST_SUITES and name.startswith("test_"):

@@ -43,6 +43,7 @@ _CASES = {
     "admissions.py --nodes 2 --rate 10 --seconds 1": "10 a second for 1 s: p50 N ms, p90 N ms, p99 N ms, slowest N ms",
     "relist.py --nodes 2 --claims 10": "relist, all claims new: peak RSS N MiB, then N MiB; N s of CPU",
     "large_cluster.py --nodes 2 --rounds 1": "N s, N MiB; N lines",
+    "gpu_speed.py --simulated --workloads spin --settle-s 0 --measure-s 1": "| spin | cores: 30 | N | N | N ms | N ms | N % |",
     "image_sizes.py": "| Image | MB |\n|---|---|\n| ",
 }
 # They draw the results of these benchmarks, in a virtual environment of their own.
