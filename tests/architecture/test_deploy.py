@@ -294,6 +294,8 @@ def test_the_api_token_is_mounted_into_dra_plugin_alone_which_reads_claims_keeps
             "verbs": ["list", "watch", "create", "update", "delete"],
         },
         {"apiGroups": [""], "resources": ["nodes"], "verbs": ["get", "watch"]},
+        {"apiGroups": ["authentication.k8s.io"], "resources": ["nodes"], "verbs": ["impersonate:associated-node"]},
+        {"apiGroups": [""], "resources": ["pods"], "verbs": ["impersonate-on:associated-node:get"]},
         {"nonResourceURLs": ["/version"], "verbs": ["get"]},
         {"apiGroups": [""], "resources": ["events"], "verbs": ["create", "patch"]},
     ]

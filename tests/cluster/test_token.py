@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_dra.claims.api import ApiClaims
+from vgpu_dra.claims.api import ApiClaims, ApiNodeObjects
 from vgpu_dra.events import documents
 from vgpu_dra.events.api import ApiEvents
 from vgpu_dra.events.documents import EventCount, Occurrence, Reason, Severity, Subject
@@ -20,6 +20,8 @@ from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
 from vgpu_state import ids
+from vgpu_state.claims import PodRef
+from vgpu_testkit.cluster.pods import PODS, script_pod
 from vgpu_testkit.cluster.slice_cleanup import cancel_slice_cleanup
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
@@ -151,6 +153,27 @@ def test_standby_notices_a_missing_permission_and_stores_nothing(
 
     wait_until(lambda: token.run(find_rejection) == "", "the standby has every permission again")
     assert cluster.api.get(SLICES)["items"] == slices
+
+
+def test_only_the_pods_of_the_own_node_are_read(cluster: Cluster, token: Token) -> None:
+    def read(name: str, *, node: str) -> str:
+        wanted = PodRef(uid=ids.parse_pod_uid(_UID), namespace="default", name=name)
+        try:
+            return token.run(lambda api: ApiNodeObjects(api, ids.parse_node_name(node)).fetch_pod(wanted))["spec"]["nodeName"]
+        except ApiRejected as rejected:
+            return str(rejected.status)
+
+    for name, node in (("here", _NODE), ("there", "node-b")):
+        document = script_pod("true")
+        document["spec"] |= {"nodeName": node, "terminationGracePeriodSeconds": 0}
+        cluster.api.create(PODS, document | {"metadata": {"name": name}})
+
+    try:
+        wait_until(lambda: read("here", node=_NODE) == _NODE, "the node's authorizer knows its pod")
+        assert [read("there", node=_NODE), read("there", node="node-b")] == ["403", "403"]
+    finally:
+        for name in ("here", "there"):
+            cluster.api.delete(f"{PODS}/{name}")
 
 
 _UID = "0b9c2a3e-54f1-4c86-9b57-2f1d2b8f4c11"

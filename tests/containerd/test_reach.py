@@ -61,6 +61,7 @@ DRA_PLUGIN: Table = {
         f"read {_MANAGER}/claims/.writer",
         f"read {_MANAGER}/health.json",
         f"read {_MANAGER}/boot-id",
+        f"read {_MANAGER}/installation.json",
         f"connect to {_MANAGER}/claims/*/*_main/registry/socket.sock",
     ),
     "It serves the private sockets of nri-plugin and registry, and gives registry a directory to write in.": (

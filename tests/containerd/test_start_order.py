@@ -5,7 +5,6 @@ that runtime, and kubelet.
 """
 
 import asyncio
-import os
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -34,7 +33,7 @@ _ORDERS = [
 @pytest.mark.parametrize("order", _ORDERS)
 async def test_container_ends_up_without_gpus(node: VgpuNode, order: str) -> None:
     """One pod has NVIDIA's runtime class. For the other, that runtime is the default."""
-    pods = [await node.run_pod("class", runtime_handler="nvidia"), await node.run_pod("default")]
+    pods = [await node.run_declared_pod("class", runtime_handler="nvidia"), await node.run_declared_pod("default")]
     spec, containers = node.spec(None, env=_ALL, mounts=_DRIVER), []
     node.stack.nri.kill()
     node.stack.dra.kill()
@@ -66,7 +65,10 @@ async def test_containers_that_have_no_gpu_or_may_keep_it_go_on(node: VgpuNode, 
     node.stack.nri.kill()
     older = await _run(node, "older-than-the-driver", node.spec(None, env=_ALL, mounts=_DRIVER))
     cuda_image = await _run(node, "cuda-image", node.spec(None, env=_ALL))
-    os.utime(node.stack.node.manager_dir / "claims/.writer")  # as the first dra-plugin of a node leaves it
+    node.stack.dra.kill()
+    (node.stack.node.manager_dir / "installation.json").unlink()  # so the next dra-plugin is the node's first
+    node.stack.dra.start()
+    await until((node.stack.node.manager_dir / "installation.json").exists, "dra-plugin has recorded its installation")
     exporter = await _run(node, "exporter", node.spec(None, env=_ALL, mounts=(*_DRIVER, Mount("/sockets", sockets))))
     newer = await _run(node, "newer", node.spec(None, env=_ALL, mounts=_DRIVER))
 
@@ -95,7 +97,7 @@ async def _create(node: VgpuNode, pods: list[Pod], spec: ContainerSpec) -> list[
 
 
 async def _run(node: VgpuNode, name: str, spec: ContainerSpec) -> str:
-    return await node.cri.run_container(await node.run_pod(name), replace(spec, name=name))
+    return await node.cri.run_container(await node.run_declared_pod(name, container=name), replace(spec, name=name))
 
 
 async def _restart_runtime(node: VgpuNode) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -133,14 +134,19 @@ async def test_container_created_without_nri_and_started_with_it_is_rejected(nod
 
 @pytest.mark.parametrize("containerd_process", ["1.7", "2", "newest"], indirect=True)
 async def test_container_with_unrequested_gpus_that_was_created_without_nri_starts_only_without_them(node, tmp_path) -> None:
-    pod = await node.run_pod(runtime_handler="nvidia")
-    spec = node.spec(None, command=_RAN, mounts=(Mount("/marker", tmp_path),), env={"NVIDIA_VISIBLE_DEVICES": "all"})
+    pod = await node.run_declared_pod("pod", runtime_handler="nvidia")
+    driver = Mount("/usr/lib64/libnvidia-ml.so.1", Path("/bin/busybox"))  # as NVIDIA's runtime adds it
+    spec = node.spec(None, command=_RAN, mounts=(Mount("/marker", tmp_path), driver), env={"NVIDIA_VISIBLE_DEVICES": "all"})
     container = await _create_with_nri_killed(node, pod, spec)
     await _bring_back(node)
 
-    with pytest.raises(GRPCError, match="created with GPUs that it has not requested"):
+    async def has_exited() -> bool:
+        return (await node.cri.status(container)).state is ContainerState.EXITED
+
+    with suppress(GRPCError):  # the runtime may notice that the container was killed
         await node.cri.start(container)
 
+    await until(has_exited, "the container has exited")
     assert not (tmp_path / "ran").exists()
     successor = await node.cri.run_container(pod, replace(spec, attempt=1))
     assert (await node.cri.sh(successor, "echo $NVIDIA_VISIBLE_DEVICES")).strip() == "void"

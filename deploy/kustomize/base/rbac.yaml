@@ -35,6 +35,14 @@ rules:
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, watch]
+  # The pods of its own node and no others, which it reads in that node's name. Only a pod's spec proves that a container has
+  # not requested its GPUs, and that kubelet would restart it.
+  - apiGroups: [authentication.k8s.io]
+    resources: [nodes]
+    verbs: ["impersonate:associated-node"]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: ["impersonate-on:associated-node:get"]
   # The version says which fields of a ResourceSlice the API server knows. Kubernetes allows every account to read it by default.
   - nonResourceURLs: [/version]
     verbs: [get]

@@ -95,18 +95,18 @@ async def test_only_kubelets_own_sockets_make_a_container_an_agent(attached, sou
     assert await added_env(attached, request) == added
 
 
-@pytest.mark.parametrize(("handler", "devices", "added"), [("", "all", VOID), ("nvidia", "GPU-2070c4d1", {})])
-async def test_pods_start_without_dra_plugin_and_are_reported_later(attached, dra, handler, devices, added) -> None:
+@pytest.mark.parametrize(("handler", "devices"), [("", "all"), ("nvidia", "GPU-2070c4d1")])
+async def test_pods_start_unchanged_without_dra_plugin_and_are_checked_later(attached, dra, handler, devices) -> None:
     request = messages.create(env=(f"NVIDIA_VISIBLE_DEVICES={devices}",))
     request.pod.runtime_handler = handler
     dra.faults = {CHECK: NotReady("starting")}
 
-    assert await added_env(attached, request) == added
-    assert (await attached.call("StartContainer", start_with("void" if added else devices, handler))).code == 0
+    assert await added_env(attached, request) == {}
+    assert (await attached.call("StartContainer", start_with(devices, handler))).code == 0
 
     dra.faults = {}
     reported = (await dra.wait_for(CHECK, len(dra.asked(CHECK)) + 1))[-1]
-    assert (reported.devices, reported.is_too_late) == (devices, not added)
+    assert (reported.devices, reported.is_too_late) == (devices, True)
 
 
 async def test_all_gpus_under_nvidias_runtime_wait_for_dra_plugin(attached, dra) -> None:
@@ -142,6 +142,19 @@ async def test_container_that_keeps_its_gpus_is_reported_until_it_has_none(runti
     assert [(asked.runtime_id, asked.only_monitors) for asked in dra.asked(CHECK)] == [("c" * 64, True)] * 3
 
 
+def test_check_without_a_verdict_is_repeated_ever_more_rarely(tmp_path) -> None:
+    container = UnclaimedGpus(runtime_id="a" * 64, pod=Pod(name="web"), container="main", devices="all", is_too_late=True)
+    waiting, checked_at_s = Ledger(ContainerFiles(tmp_path)).unclaimed, []
+    waiting.add([container])
+
+    for now_s in range(100):
+        if waiting.due(now_s):
+            checked_at_s.append(now_s)
+            waiting.back_off(container, now_s=now_s)
+
+    assert checked_at_s == [0, 1, 3, 7, 15, 31, 61, 91]
+
+
 def test_next_instance_reports_what_its_predecessor_could_not(tmp_path) -> None:
     first, second = (
         UnclaimedGpus(runtime_id=letter * 64, pod=Pod(name="web"), container="main", devices="all", is_too_late=True)
@@ -163,13 +176,12 @@ def start_with(devices="all", handler="nvidia"):
 
 
 @pytest.mark.parametrize("as_event", [False, True], ids=["own method", "StateChange"])
-async def test_container_that_was_created_before_nri_plugin_does_not_start_with_gpus(attached, dra, as_event) -> None:
+async def test_container_that_was_created_before_nri_plugin_is_checked_before_it_starts(attached, dra, as_event) -> None:
     event = messages.state_change(nri.START_CONTAINER, start_with().container)
 
     answer = await (attached.call("StateChange", event) if as_event else attached.call("StartContainer", start_with()))
 
-    assert answer.message == Mentions("train was created with GPUs that it has not requested", "starts without them")
-    assert [asked.is_too_late for asked in await dra.wait_for(CHECK, 2)] == [False, True]  # CRI-O starts it nevertheless
+    assert (answer.code, dra.asked(CHECK)[0].is_too_late) == (0, True)  # dra-plugin has stopped it, if it may
 
 
 @pytest.mark.parametrize("is_created_here", [True, False])
@@ -183,12 +195,13 @@ async def test_gpu_of_a_device_plugin_is_checked_once_and_starts(attached, dra, 
     assert (answer.code, len(dra.asked(CHECK))) == (0, 1)
 
 
-async def test_unchecked_container_with_all_gpus_waits_for_dra_plugin(attached, dra) -> None:
+async def test_start_is_not_rejected_without_dra_plugin_because_a_pod_could_fail_for_good(attached, dra) -> None:
     dra.faults = {CHECK: NotReady("starting")}
 
     answers = [await attached.call("StartContainer", start_with(devices)) for devices in ("all", "GPU-2070c4d1")]
 
-    assert [answer.message for answer in answers] == [Mentions("cannot check whether train has requested a GPU"), ""]
+    assert [answer.message for answer in answers] == ["", ""]
+    assert [asked.devices for asked in await dra.wait_for(CHECK, 4)][:4] == ["all", "GPU-2070c4d1"] * 2
 
 
 async def test_unchecked_cuda_image_without_nvidias_runtime_starts_and_is_reported(attached, dra) -> None:

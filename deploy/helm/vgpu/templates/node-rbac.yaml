@@ -25,6 +25,8 @@ rules:
   - {apiGroups: [resource.k8s.io], resources: [resourceclaims/driver], resourceNames: [manager.nvidia.com], verbs: ["associated-node:update"]}
   - {apiGroups: [resource.k8s.io], resources: [resourceslices], verbs: [list, watch, create, update, delete]}
   - {apiGroups: [""], resources: [nodes], verbs: [get, watch]}
+  - {apiGroups: [authentication.k8s.io], resources: [nodes], verbs: ["impersonate:associated-node"]}
+  - {apiGroups: [""], resources: [pods], verbs: ["impersonate-on:associated-node:get"]}
   - {nonResourceURLs: [/version], verbs: [get]}
   - {apiGroups: [""], resources: [events], verbs: [create, patch]}
   {{- if include "vgpu.has" (list . "eager-claims") }}

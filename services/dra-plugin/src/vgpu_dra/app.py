@@ -34,6 +34,7 @@ from vgpu_dra.partitions.limits_watch import LimitsWatch
 from vgpu_dra.partitions.pod_resources_client import PodResourcesClient
 from vgpu_dra.peers import sockets
 from vgpu_dra.peers.handover_service import HandoverService, receiving_sockets
+from vgpu_dra.peers.visible_devices import NodeObjects
 from vgpu_dra.pools.node_pool import NodePool
 from vgpu_dra.preconditions import label_watch, thread_ids
 from vgpu_dra.slices.node_offer import NodeDevices, NodeView
@@ -89,11 +90,11 @@ class App:
         self._host_memory = host_memory(state, self._nvml, on_change=self._offer_changed)
         self._pod_resources = PeerSocket(str(config.pod_resources_socket), peer="kubelet", clock=boottime.boottime_s)
         kubelet = PodResourcesClient(self._pod_resources, clock=boottime.boottime_s)
-        source, pods, self._control_plane = self._claim_sources(kubelet)
+        source, pods, objects, self._control_plane = self._claim_sources(kubelet)
         self._recorder: Recorder = NoRecorder() if self._control_plane is None else self._control_plane.recorder
         self._calls = Calls(self._workers, self._metrics, self._recorder)
         self._lender = memory_lender(Path(config.agent.root), state, self._nvml, self._calls)
-        self._peers = PeerServices(config, state, self._gpus, self._calls, kubelet, lender=self._lender)
+        self._peers = PeerServices(config, state, self._gpus, self._calls, kubelet, lender=self._lender, objects=objects)
         plane = self._control_plane
         self._tracker = None if plane is None else state.pod_tracker(plane.claims, self._calls, self._pod_resources)
         self._peers.partitions.allocations = self._tracker
@@ -129,12 +130,12 @@ class App:
             inherited=self._inheritable,
         )
 
-    def _claim_sources(self, kubelet: PodResourcesClient) -> tuple[ClaimSource, PodSource, ControlPlane | None]:
+    def _claim_sources(self, kubelet: PodResourcesClient) -> tuple[ClaimSource, PodSource, NodeObjects, ControlPlane | None]:
         """Where claims and pods are looked up. With a directory of manifests there is no control plane."""
         claims_from = self._config.claims_from
         if isinstance(claims_from, Path):
             manifests = DirectorySource(ManifestClaims(claims_from))
-            return manifests, manifests, None
+            return manifests, manifests, manifests, None
         view = NodeView(
             inventory=self._gpus.inventory,
             taints=self._taints,
@@ -154,7 +155,7 @@ class App:
             pool=self._pool,
             awaits_library=lambda: self._limits.awaits_library,
         )
-        return control_plane.claims, control_plane.pods, control_plane
+        return control_plane.claims, control_plane.pods, control_plane.node_objects, control_plane
 
     async def serve(self, stop: asyncio.Event) -> None:
         """Takes the writer lock, recovers the claims, serves until `stop` is set, then drains.
@@ -214,6 +215,7 @@ class App:
             raise StartFailed(f"cannot recover the claims tree: {exc}") from exc
         await self._workers.run(self._pool.recover)
         await self._workers.run(state.registered.recover)
+        await self._workers.run(partial(self._peers.installation.recover, boot_id=self._boot_id, now_s=boottime.boottime_s()))
         await self._lender.recover()
         await self._workers.run(state.claims.reservations.recover)
         await self._workers.run(partial(state.claims.hardware.sharing.withdraw_orphaned_plans, self._config.offer.owners))

@@ -53,11 +53,11 @@ class Lease:
             await self._synchronize(session)
             while await self._renew(session):
                 await self._redeliver()
-                await self._report_unclaimed()
                 # Without delay when dra-plugin is replaced: the next one prepares no claim until it has the list of containers.
                 if self._fault.reason:
                     await asyncio.sleep(self._pace.first_retry_s)
                 else:
+                    await self._report_unclaimed()
                     await self._partitions.until_gone(within_s=self._pace.renew_s)
 
     async def _synchronize(self, session: Session) -> None:
@@ -109,7 +109,7 @@ class Lease:
             try:
                 verdict = await self._partitions.validate_devices(unclaimed, deadline_s=_REPORT_S)
             except NotReady, PeerFailed:
-                waiting.postpone(unclaimed, until_s=now_s)
+                waiting.back_off(unclaimed, now_s=now_s)
                 break
             except VgpuError as exc:
                 _log.warning("report rejected", pod_uid=unclaimed.pod.uid, container=unclaimed.container, reason=str(exc))

@@ -8,6 +8,7 @@ nor names a GPU is answered at once, without calling dra-plugin.
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
@@ -218,44 +219,35 @@ class PluginService:
         )
 
     async def _check_unclaimed(self, unclaimed: UnclaimedGpus, deadline_s: float) -> _Done:
-        """Removes the GPUs that a container names without having requested one."""
-        is_allowed = await self._allows_devices(unclaimed, deadline_s)
-        if is_allowed is None:
-            is_allowed = unclaimed.devices != hook_rules.ALL_GPUS  # if so, its start is checked
-            if not is_allowed:
-                self._ledger.unclaimed.add([unclaimed])
-        elif is_allowed:
-            self._allowed.append(unclaimed.runtime_id)
-        payload = wire.EMPTY if is_allowed else wire.WITHOUT_GPUS
-        return _Done(hook="create", payload=payload, outcome=telemetry.NOT_OURS, runtime_id=unclaimed.runtime_id)
+        """Removes the GPUs that a container names without having requested one.
 
-    async def _check_late(self, unclaimed: UnclaimedGpus, deadline_s: float) -> _Done:
-        """Rejects the start of such a container that was created without this check, as after a reboot."""
-        is_allowed = None
-        try:
-            is_allowed = await self._allows_devices(unclaimed, deadline_s)
-        finally:
-            if not is_allowed:  # CRI-O ignores a rejection
-                self._ledger.unclaimed.add([replace(unclaimed, is_too_late=True)])
-        if is_allowed is False:
-            raise PreconditionFailed(
-                f"container {unclaimed.container} was created with GPUs that it has not requested, before this driver could "
-                "remove them; its next instance starts without them"
-            )
-        return _Done(hook="start", payload=wire.EMPTY, outcome=telemetry.NOT_OURS, runtime_id=unclaimed.runtime_id)
-
-    async def _allows_devices(self, unclaimed: UnclaimedGpus, deadline_s: float) -> bool | None:
-        """Returns whether the container may have the GPUs that it names, or None if dra-plugin cannot decide now.
-
-        The value then decides: a device plugin never writes `all`, and its pods must start. But such a pod may have overridden
-        the value. So `all` waits if NVIDIA's runtime was chosen, and only an ordinary pod starts without GPUs.
+        Without a verdict the container keeps them, because it may have a request, and is checked when it starts. Only `all` under
+        NVIDIA's runtime waits: no device plugin writes that value, and kubelet retries a creation under every restart policy.
         """
+        verdict = None
         try:
-            return await self._partitions.validate_devices(unclaimed, deadline_s=deadline_s) is Verdict.ALLOWED
+            verdict = await self._partitions.validate_devices(unclaimed, deadline_s=deadline_s)
         except VgpuError as exc:
             if unclaimed.devices == hook_rules.ALL_GPUS and unclaimed.has_nvidia_runtime:
                 raise NotReady(f"cannot check whether {unclaimed.container} has requested a GPU; kubelet retries: {exc}") from exc
-            return None
+        if verdict is Verdict.ALLOWED:
+            self._allowed.append(unclaimed.runtime_id)
+        payload = wire.WITHOUT_GPUS if verdict is Verdict.DENIED else wire.EMPTY
+        return _Done(hook="create", payload=payload, outcome=telemetry.NOT_OURS, runtime_id=unclaimed.runtime_id)
+
+    async def _check_late(self, unclaimed: UnclaimedGpus, deadline_s: float) -> _Done:
+        """Lets dra-plugin stop such a container that was created without this check, before its program runs.
+
+        The start is never rejected here, because that would fail a pod which is not restarted.
+        """
+        verdict = None
+        try:
+            with suppress(VgpuError):
+                verdict = await self._partitions.validate_devices(unclaimed, deadline_s=deadline_s)
+        finally:
+            if verdict is not Verdict.ALLOWED:
+                self._ledger.unclaimed.add([unclaimed])
+        return _Done(hook="start", payload=wire.EMPTY, outcome=telemetry.NOT_OURS, runtime_id=unclaimed.runtime_id)
 
     async def _ensure(self, subject: HookTarget, container: VgpuContainer, deadline_s: float) -> _Done:
         self._ledger.expect(container.runtime_id)
@@ -273,11 +265,11 @@ class PluginService:
         if self._is_ours(subject):
             return _Pending(hook="start", call="RecordStart", subject=subject, work=partial(self._record_start, subject))
         if subject.unclaimed is not None and subject.runtime_id not in self._allowed:
-            if subject.unclaimed.has_nvidia_runtime:
-                work = partial(self._check_late, subject.unclaimed)
+            created = replace(subject.unclaimed, is_too_late=True)
+            if created.has_nvidia_runtime:
+                work = partial(self._check_late, created)
                 return _Pending(hook="start", call="CheckVisibleDevices", subject=subject, work=work)
-            # This is usually a CUDA image that gets no GPU, and a rejection would fail a pod that is never restarted.
-            self._ledger.unclaimed.add([replace(subject.unclaimed, is_too_late=True)])
+            self._ledger.unclaimed.add([created])  # This is usually a CUDA image that gets no GPU, so its start does not wait.
         return _not_ours("start", subject)
 
     async def _record_start(self, subject: HookTarget, deadline_s: float) -> _Done:

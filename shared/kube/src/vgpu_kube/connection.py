@@ -162,13 +162,19 @@ class KubeApi:
         """
         return decode_document(await self._exchange(method, path, query=query, body=body), what=f"{method} {path}")
 
+    async def get_as(self, user: str, path: str) -> Document:
+        """Like a GET with `request`, but impersonates the user."""
+        return decode_document(await self._exchange("GET", path, query=None, body=None, user=user), what=f"GET {path}")
+
     async def request_protobuf(self, method: str, path: str, body: bytes = b"") -> bytes:
         """Like `request`, with both bodies in protobuf encoding."""
         return await self._exchange(method, path, query=None, body=body)
 
-    async def _exchange(self, method: str, path: str, *, query: Mapping[str, str] | None, body: Document | bytes | None) -> bytes:
+    async def _exchange(
+        self, method: str, path: str, *, query: Mapping[str, str] | None, body: Document | bytes | None, user: str = ""
+    ) -> bytes:
         try:
-            return await _with_retries(partial(self._read, method, path, query=query, body=body))
+            return await _with_retries(partial(self._read, method, path, query=query, body=body, user=user))
         except TimeoutError as exc:
             raise self._unreachable(f"API server unreachable: {method} {path} timed out after {_REQUEST_S:g}s") from exc
         except (OSError, aiohttp.ClientError) as exc:
@@ -229,27 +235,32 @@ class KubeApi:
         self._outage.note_failure()
         return ApiUnavailable(message)
 
-    async def _read(self, method: str, path: str, *, query: Mapping[str, str] | None, body: Document | bytes | None) -> bytes:
+    async def _read(
+        self, method: str, path: str, *, query: Mapping[str, str] | None, body: Document | bytes | None, user: str
+    ) -> bytes:
         await self._connected()  # outside the timeout: on a node that is short of CPU, the import alone can exceed it
-        async with asyncio.timeout(_REQUEST_S), await self._send(method, path, query=query, body=body) as response:
+        async with asyncio.timeout(_REQUEST_S), await self._send(method, path, query=query, body=body, user=user) as response:
             return await _body(response.content, what=f"{method} {path}")
 
-    async def _send(
+    async def _send(  # noqa: PLR0913 - the last four are keyword-only
         self,
         method: str,
         path: str,
         *,
         query: Mapping[str, str] | None,
         body: Document | bytes | None,
+        user: str = "",
         limit: aiohttp.ClientTimeout | None = None,
     ) -> aiohttp.ClientResponse:
         client = await self._connected()
         headers = {"Accept": "application/json", "Content-Type": _CONTENT_TYPES.get(method, "application/json")}
+        if isinstance(body, bytes):
+            headers = dict.fromkeys(headers, protobuf.CONTENT_TYPE)
         response: aiohttp.ClientResponse = await client.call_api(
             path,
             method,
             query_params=list((query or {}).items()),
-            header_params=dict.fromkeys(headers, protobuf.CONTENT_TYPE) if isinstance(body, bytes) else headers,
+            header_params=headers | ({"Impersonate-User": user} if user else {}),
             body=body,
             auth_settings=["BearerToken"],
             _preload_content=False,

@@ -21,7 +21,7 @@ from vgpu_simulator.containerd.process import RuntimeProcess
 from vgpu_simulator.kubelet.kubelet import Kubelet
 from vgpu_simulator.kubelet.values import Claim
 from vgpu_simulator.node.daemons import Daemon, Stack
-from vgpu_simulator.node.manifests import Manifest, PodManifest, Share
+from vgpu_simulator.node.manifests import Consumer, Manifest, PodManifest, Share
 from vgpu_simulator.pods import ContainerSpec, ExecResult, Pod, PodSpec
 from vgpu_simulator.polling import PATIENCE_S
 from vgpu_simulator.runtime.images import glibc_files
@@ -86,6 +86,12 @@ class VgpuNode:
     async def run(self, pod: PodManifest) -> Pod:
         """The pod of that manifest, without its containers."""
         return await self.run_pod(pod.name, uid=pod.uid)
+
+    async def run_declared_pod(self, name: str, *, container: str = "main", **asked: Any) -> Pod:
+        """Like `run_pod`, but dra-plugin can read the pod's spec, which has one container without a claim."""
+        manifest = PodManifest(name=name, containers=(Consumer(name=container, uses={}),))
+        manifest.write(self.manifests)
+        return await self.run_pod(name, uid=manifest.uid, **asked)
 
     def spec(self, claim: Manifest | None, *requests: str, **asked: Any) -> ContainerSpec:
         """A container that references those requests of the claim, none meaning all; `asked` are fields of ContainerSpec."""

@@ -54,7 +54,7 @@ def service(node: DraTree, notebook: Notebook) -> PartitionsService:
         GrantConfirmer(SilentKubelet(), node.ledger, metrics),
         Calls(Workers(), metrics, notebook),
         NriLease(lambda: node.now_s),
-        visible_devices=VisibleDevicesCheck(SilentKubelet(), notebook, None),
+        visible_devices=VisibleDevicesCheck(SilentKubelet(), None, notebook, None),
         after_removal=lambda: None,
         on_runtime=lambda _: None,
         on_start=lambda _: None,

@@ -90,7 +90,7 @@ def services(node: DraTree) -> Services:
             confirmation,
             calls,
             NriLease(lambda: node.now_s),
-            visible_devices=VisibleDevicesCheck(None, calls.recorder, None),
+            visible_devices=VisibleDevicesCheck(None, None, calls.recorder, None),
             after_removal=lambda: None,
             on_runtime=lambda _: None,
             on_start=lambda _: None,

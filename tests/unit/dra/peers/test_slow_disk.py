@@ -119,7 +119,7 @@ async def running(node: DraTree, config: Config) -> AsyncIterator[Scene]:
         confirmer,
         calls,
         lease,
-        visible_devices=VisibleDevicesCheck(None, calls.recorder, None),
+        visible_devices=VisibleDevicesCheck(None, None, calls.recorder, None),
         after_removal=lambda: None,
         on_runtime=lambda _: None,
         on_start=lambda _: None,

@@ -92,6 +92,10 @@ class DirectorySource:
     async def fetch_pod(self, pod: PodRef) -> Mapping[str, Any] | None:
         return await asyncio.to_thread(self._manifests.fetch_pod, pod)
 
+    async def fetch_node(self) -> Mapping[str, Any]:
+        """Returns a Node without resources: outside a cluster there is no device plugin."""
+        return {}
+
 
 def _parse(path: Path) -> _Documents:
     by_key: _Documents = {}

@@ -7,6 +7,7 @@ were given a GPU count.
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from enum import Enum, auto
 
 from vgpu_daemon.kernel.procfs import Procfs
 from vgpu_dra.tree.files import ClaimsTree
@@ -39,15 +40,28 @@ class RunningUser:
         return f"{self.container} is still running" + (f" (PID {shown}{more})" if shown else "")
 
 
+class DriverMounts(Enum):
+    """Whether a process has the driver's mounts. It has `NO_MOUNTS` if it is exiting or gone, and may have `TOO_MANY` to tell."""
+
+    PRESENT = auto()
+    ABSENT = auto()
+    TOO_MANY = auto()
+    NO_MOUNTS = auto()
+
+
 def needs_pod_list(record: ClaimRecord) -> bool:
     """Returns whether the claim occupies a device whose containers have no binding."""
     return any(result.occupies and not isinstance(result, PreparedVgpu) for result in record.results)
 
 
-def has_driver(procfs: Procfs, pid: int) -> bool | None:
-    """Returns whether the process has the driver's mounts, or too many mounts to tell. None if it is exiting or gone."""
+def find_driver(procfs: Procfs, pid: int) -> DriverMounts:
+    """Searches the mounts of the process for the driver's."""
     mounts = procfs.mountinfo(pid, at_most_bytes=_MAX_MOUNTS_BYTES)
-    return len(mounts) == _MAX_MOUNTS_BYTES or any(name in mounts for name in _DRIVER_FILES) if mounts else None
+    if not mounts:
+        return DriverMounts.NO_MOUNTS
+    if any(name in mounts for name in _DRIVER_FILES):
+        return DriverMounts.PRESENT
+    return DriverMounts.TOO_MANY if len(mounts) == _MAX_MOUNTS_BYTES else DriverMounts.ABSENT
 
 
 class ClaimUsers:
@@ -175,7 +189,7 @@ class ClaimUsers:
 
     def _may_have_driver(self, pid: int) -> bool:
         """Returns whether the process has the driver's mounts. One that blocks in the driver while it exits has no mounts."""
-        return has_driver(self._procfs, pid) is not False
+        return find_driver(self._procfs, pid) is not DriverMounts.ABSENT
 
     def _pids_on_gpus(self, uid: ClaimUid) -> set[int]:
         record, pids = self._ledger.records.get(uid), set[int]()

@@ -1,9 +1,9 @@
 """Queries kubelet's PodResources API for the devices of containers.
 
-kubelet may be unavailable or slow, so only `has_plugin_gpu` raises.
+kubelet may be unavailable or slow, so no method raises. One that has just started knows no pod.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Final
 
 from google.protobuf.message import DecodeError
@@ -12,7 +12,7 @@ from grpclib.exceptions import GRPCError
 
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_dra.partitions.policy.kubelet_listing import KubeletConfirmation, KubeletListing, ListingUnavailable
-from vgpu_kube.kubelet.pod_resources import claimed_devices, get_containers, list_advertised, list_containers
+from vgpu_kube.kubelet.pod_resources import claimed_devices, get_containers, list_containers
 from vgpu_proto import podresources
 from vgpu_state.claims import PodRef
 from vgpu_state.errors import VgpuError
@@ -20,7 +20,7 @@ from vgpu_state.ids import ContainerName
 
 _ROUTE: Final = "/v1.PodResourcesLister/Get"
 _LIST_TIMEOUT_S = 3.0  # a Prepare waits for it
-_PLUGIN_TIMEOUT_S = 0.6  # two such calls fit into the time that NRI gives nri-plugin for a container
+_PLUGIN_TIMEOUT_S = 0.6  # half of the time for a container's check, which may also need the API server
 _BY_STATUS: Final = {
     Status.UNIMPLEMENTED: KubeletConfirmation.UNIMPLEMENTED,
     Status.RESOURCE_EXHAUSTED: KubeletConfirmation.BUSY,  # kubelet answers at most a hundred calls a second
@@ -52,16 +52,16 @@ class PodResourcesClient:
             by_resource.setdefault(resource, set()).update(ids)
         return by_resource
 
-    async def has_plugin_gpu(self, pod: PodRef, container: str) -> bool | None:
-        """Whether a device plugin has allocated a GPU to the container. None if it may have: kubelet omits init containers.
+    async def plugin_resources(self, pod: PodRef, container: str) -> Collection[str] | None:
+        """Returns the resources of which device plugins have allocated devices to the container.
 
-        Raises:
-            VgpuError: kubelet is unavailable, timed out, or rejected the call.
+        None if the call fails, kubelet does not know the pod, or it omits the container, as it does with init containers.
         """
-        for listed in await get_containers(self._peer, namespace=pod.namespace, pod=pod.name, deadline_s=_PLUGIN_TIMEOUT_S):
-            if listed.container == container:
-                return any("nvidia" in resource or "gpu" in resource for resource in listed.plugin_devices)
-        return None if await list_advertised(self._peer, deadline_s=_PLUGIN_TIMEOUT_S) else False
+        try:
+            containers = await get_containers(self._peer, namespace=pod.namespace, pod=pod.name, deadline_s=_PLUGIN_TIMEOUT_S)
+        except VgpuError:
+            return None
+        return next((listed.plugin_devices.keys() for listed in containers if listed.container == container), None)
 
     async def get(self, pod: PodRef, container: ContainerName) -> KubeletListing | ListingUnavailable:
         if self._clock() < self._paused_until:

@@ -6,13 +6,12 @@ device. So the container is killed, and nri-plugin checks the instance with whic
 
 import os
 import signal
-import time
 from enum import Enum, auto
-from pathlib import Path
 
 from vgpu_daemon.kernel import boottime, syscalls
 from vgpu_daemon.kernel.procfs import ProcessIdentity, Procfs
-from vgpu_dra.partitions.claim_users import has_driver
+from vgpu_dra.partitions.claim_users import DriverMounts, find_driver
+from vgpu_dra.peers.installation import Installation
 from vgpu_state.ids import RuntimeId
 
 # An older container has done work that a restart would lose. After a reboot, kubelet's backoff can delay our pods by 5 minutes.
@@ -24,6 +23,7 @@ class Outcome(Enum):
 
     GONE = auto()
     WITHOUT_GPUS = auto()
+    UNKNOWN = auto()
     STOPPED = auto()
     HAS_GPUS = auto()
     PREDATES_DRIVER = auto()
@@ -32,37 +32,33 @@ class Outcome(Enum):
 
 
 class UncheckedContainers:
-    """The containers of this node. `first_file` was last modified when dra-plugin first ran on it. All methods block."""
+    """The containers of this node. All methods block."""
 
-    def __init__(self, procfs: Procfs, *, first_file: Path) -> None:
+    def __init__(self, procfs: Procfs, installation: Installation) -> None:
         self._procfs = procfs
-        self._first_file = first_file
+        self._installation = installation
 
     def inspect(self, runtime_id: RuntimeId) -> Outcome:
         """Returns whether the container has GPUs. Only NVIDIA's runtime acts on the variable, and it mounts the driver too."""
-        found = {has_driver(self._procfs, pid) for pid in self._procfs.cgroup_pids("", runtime_id)} - {None}
-        if not found:
-            return Outcome.GONE
-        return Outcome.HAS_GPUS if any(found) else Outcome.WITHOUT_GPUS
+        found = {find_driver(self._procfs, pid) for pid in self._procfs.cgroup_pids("", runtime_id)}
+        if DriverMounts.PRESENT in found:
+            return Outcome.HAS_GPUS
+        if DriverMounts.TOO_MANY in found:
+            return Outcome.UNKNOWN
+        return Outcome.WITHOUT_GPUS if DriverMounts.ABSENT in found else Outcome.GONE
 
     def stop_if_new(self, runtime_id: RuntimeId) -> Outcome:
-        """Kills the container if it has GPUs, and has started recently and after the driver's first installation."""
+        """Kills the container if it has GPUs, and has started recently and after the installation."""
         if (outcome := self.inspect(runtime_id)) is not Outcome.HAS_GPUS:
             return outcome
         processes = filter(None, map(self._procfs.identify, self._procfs.cgroup_pids("", runtime_id)))
         first = min(processes, key=lambda process: process.started_ticks, default=None)
         if first is None:
             return Outcome.GONE
-        age_s = boottime.boottime_s() - first.started_ticks / os.sysconf("SC_CLK_TCK")
-        if age_s > self._installed_for_s():
+        started_s = first.started_ticks / os.sysconf("SC_CLK_TCK")
+        if started_s < self._installation.since_s:
             return Outcome.PREDATES_DRIVER
-        return Outcome.TOO_OLD if age_s > MAX_AGE_S else self._kill(first)
-
-    def _installed_for_s(self) -> float:
-        try:
-            return time.time() - self._first_file.stat().st_mtime
-        except OSError:
-            return 0.0
+        return Outcome.TOO_OLD if boottime.boottime_s() - started_s > MAX_AGE_S else self._kill(first)
 
     def _kill(self, process: ProcessIdentity) -> Outcome:
         """Kills a container's first process, after which the runtime kills the others. Another user's needs CAP_KILL."""

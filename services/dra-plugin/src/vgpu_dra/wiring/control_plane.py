@@ -11,7 +11,7 @@ from pathlib import Path
 
 from vgpu_daemon.api_outage import ApiOutage
 from vgpu_daemon.faults import Faults
-from vgpu_dra.claims.api import ApiClaims, ApiPods
+from vgpu_dra.claims.api import ApiClaims, ApiNodeObjects, ApiPods
 from vgpu_dra.events.api import ApiEvents
 from vgpu_dra.events.documents import COMPONENT, Reason, Severity
 from vgpu_dra.events.recorder import EventRecorder
@@ -77,6 +77,7 @@ class ControlPlane:
         self.pool_preview = pool.preview
         self.claims = ApiClaims(self._api)
         self.pods = ApiPods(self._api)
+        self.node_objects = ApiNodeObjects(self._api, node)
         self.recorder = EventRecorder(ApiEvents(self._api), metrics, node=node)
         metrics.configuration_rejected.set_function(lambda: bool(pool.fault))
 

@@ -17,6 +17,7 @@ from vgpu_dra.feature_gates import Gate
 from vgpu_dra.partitions.confirmation import GrantConfirmer
 from vgpu_dra.partitions.pod_resources_client import PodResourcesClient
 from vgpu_dra.peers.handover_service import HandoverService
+from vgpu_dra.peers.installation import Installation
 from vgpu_dra.peers.large_pods import LargePods
 from vgpu_dra.peers.lazy_or_eager import ModeChooser
 from vgpu_dra.peers.nri_lease import NriLease
@@ -24,7 +25,7 @@ from vgpu_dra.peers.partitions_service import PartitionsService
 from vgpu_dra.peers.registrations_service import RegistrationsService
 from vgpu_dra.peers.session_watch import SessionWatch
 from vgpu_dra.peers.unchecked_containers import UncheckedContainers
-from vgpu_dra.peers.visible_devices import VisibleDevicesCheck
+from vgpu_dra.peers.visible_devices import NodeObjects, VisibleDevicesCheck
 from vgpu_dra.startup_taint.policy import ServicesStatus
 from vgpu_dra.wiring.node_state import NodeState
 from vgpu_gpus.watch import InventoryCache
@@ -33,7 +34,7 @@ from vgpu_gpus.watch import InventoryCache
 class PeerServices:
     """The two gRPC services, nri-plugin's lease and what depends on it, and the shutdown barrier. Constructing it does no I/O."""
 
-    def __init__(  # noqa: PLR0913 - `lender` is keyword-only
+    def __init__(  # noqa: PLR0913 - the last two are keyword-only
         self,
         config: Config,
         state: NodeState,
@@ -42,15 +43,17 @@ class PeerServices:
         kubelet: PodResourcesClient,
         *,
         lender: Lender,
+        objects: NodeObjects,
     ) -> None:
         self.lease = lease = NriLease(time.monotonic)
-        unchecked = UncheckedContainers(state.procfs, first_file=Path(config.agent.writer_lock))
+        self.installation = Installation(Path(config.agent.root))
+        unchecked = UncheckedContainers(state.procfs, self.installation)
         self.partitions = PartitionsService(
             state.synchronization,
             GrantConfirmer(kubelet, state.ledger, calls.metrics),
             calls,
             lease,
-            visible_devices=VisibleDevicesCheck(kubelet, calls.recorder, unchecked),
+            visible_devices=VisibleDevicesCheck(kubelet, objects, calls.recorder, unchecked),
             after_removal=state.housekeeping.empty_trash_soon,
             on_runtime=state.node.note_runtime,
             on_start=lender.notice_start,

@@ -4,14 +4,16 @@ The runtime lists them once per session. So they are also in a file, for the ins
 """
 
 import json
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 
+from vgpu_daemon import backoff
 from vgpu_nri.containers import Pod, UnclaimedGpus
 
 _MAX_TRACKED = 4096  # far more than a node's containers
+_LONGEST_RETRY_S = 30.0  # A check can stay undecided for good, as for a container that kubelet has not created.
 
 
 class UnclaimedContainers:
@@ -20,6 +22,7 @@ class UnclaimedContainers:
     def __init__(self, file: Path) -> None:
         self._file = file
         self._due_s: dict[UnclaimedGpus, float] = {}
+        self._pauses_s: dict[UnclaimedGpus, Iterator[float]] = {}
 
     def restore(self) -> None:
         """Loads the file of an earlier instance."""
@@ -30,6 +33,7 @@ class UnclaimedContainers:
         """Makes the containers due now."""
         if containers:
             self._due_s = dict(list((self._due_s | dict.fromkeys(containers, 0.0)).items())[-_MAX_TRACKED:])
+            self._pauses_s.clear()
             self._save()
 
     def due(self, now_s: float) -> list[UnclaimedGpus]:
@@ -40,7 +44,13 @@ class UnclaimedContainers:
         self._due_s.pop(container, None)
         self._due_s[container] = until_s
 
+    def back_off(self, container: UnclaimedGpus, *, now_s: float) -> None:
+        """Postpones the container after a check without a verdict, for longer each time."""
+        pauses_s = self._pauses_s.setdefault(container, backoff.delays_s(longest_s=_LONGEST_RETRY_S))
+        self.postpone(container, until_s=now_s + next(pauses_s))
+
     def remove(self, container: UnclaimedGpus) -> None:
+        self._pauses_s.pop(container, None)
         self._due_s.pop(container, None)
         self._save()
 

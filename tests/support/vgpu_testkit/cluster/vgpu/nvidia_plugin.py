@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import subprocess
 import tempfile
 import threading
 from collections import defaultdict
@@ -10,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Self
 
 import yaml
 
@@ -114,6 +116,37 @@ class Site:
 
     def wait_none_terminating(self) -> None:
         wait_until(lambda: not any(map(_is_deleted, self.cluster.api.get("/api/v1/pods")["items"])), "no pod is Terminating")
+
+
+class PluginProcess:
+    """The plugin as a process on the cluster's node. Unlike a pod, it can start while kubelet or the API server is down."""
+
+    def __init__(self, cluster: Cluster, *, time_slices: int) -> None:
+        config = cluster.root / "nvidia-plugin.json"
+        sharing = {"timeSlicing": {"resources": [{"name": GPU, "replicas": time_slices}]}}
+        config.write_text(json.dumps({"version": "v1", "sharing": sharing}))
+        self._command = [*cluster.command_prefix, parts.device_plugin_dir() / "nvidia-device-plugin", f"--config-file={config}"]
+        self._log = cluster.log("nvidia-device-plugin")
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    def start(self) -> None:
+        """Returns when the plugin has registered with kubelet."""
+        with self._log.open("wb") as log:
+            self._process = subprocess.Popen(self._command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        wait_until(
+            lambda: "Registered device plugin" in self._log.read_text(), f"the plugin registers: {self._log}", timeout_s=90
+        )
+
+    def stop(self) -> None:
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait()
 
 
 @contextmanager
