@@ -28,7 +28,7 @@ NOT_WRAPPED = {
     "addresses, settings and queries": r"cuMem(AddressReserve|Map.+|SetAccess|Get.*)|cu(Device|Stream)Get.*|cuMulticast.*"
     r"|cuLogicalEndpoint.*|cuTensorMap.*|cuGraphMemAllocNodeGetParams|cu.*AsyncNotification|cuCoredump.*|cuGraph.*NodeSet.*",
     "checked when the graph is launched": r"cuGraph(Add|Create|Clone|Cond).*|cuStreamBegin.*",
-    "counted, but never denied": r"cu(Link|Func|KernelSetCacheConfig|GreenCtx|DevResource).*|cu(Stream|Event)Create.*"
+    "counted, but never denied": r"cu(Link|Func|KernelSet|GreenCtx|DevResource).*|cu(Stream|Event)Create.*"
     r"|cuCtxFromGreenCtx|cuCtxEnablePeerAccess",
 }
 # The versions of CUDA 2 have addresses of 32 bits, and cuGetProcAddress gives them only to a program of that age.
