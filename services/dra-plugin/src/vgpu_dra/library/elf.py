@@ -18,7 +18,7 @@ _TAG = struct.Struct("<2Q")
 _PT_LOAD, _PT_DYNAMIC, _PT_GNU_STACK = 1, 2, 0x6474E551
 _SHT_PROGBITS, _SHT_STRTAB, _SHT_DYNAMIC, _SHT_DYNSYM = 1, 3, 6, 11
 _DT_NEEDED, _DT_HASH, _DT_STRTAB, _DT_SYMTAB, _DT_STRSZ, _DT_SYMENT = 1, 4, 5, 6, 10, 11
-_SHF_ALLOC, _READ_WRITE, _GLOBAL_FUNCTION, _SHN_ABS = 2, 6, 0x12, 0xFFF1
+_SHF_ALLOC, _READ_WRITE, _GLOBAL_FUNCTION, _WEAK_FUNCTION, _SHN_ABS = 2, 6, 0x12, 0x22, 0xFFF1
 _SECTION_NAMES = (".dynstr", ".dynsym", ".dynamic", ".names", ".shstrtab")
 _SEGMENTS = 3
 _OWN_TAGS = 6  # those that `_encode_file` adds
@@ -57,7 +57,7 @@ def read_functions(library: bytes | mmap.mmap) -> list[str] | None:
         starts = [
             strings_at + name
             for name, kind, section, _ in _SYMBOL.iter_unpack(library[table_at : table_at + table_bytes])
-            if kind == _GLOBAL_FUNCTION and section
+            if kind in (_GLOBAL_FUNCTION, _WEAK_FUNCTION) and section
         ]
         return [library[start : library.find(b"\0", start)].decode("latin-1") for start in starts]
     except struct.error, ValueError, IndexError, OverflowError:
