@@ -4,6 +4,7 @@ import json
 import shutil
 import subprocess
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from structlog.testing import capture_logs
@@ -14,6 +15,7 @@ from vgpu_dra.library.builtin_files import built_folder
 from vgpu_dra.library.hook_check import Hooked, Inconclusive, NotHooked, validate_hooks
 from vgpu_dra.library.hook_watch import DriverFile, HookWatch
 from vgpu_dra.partitions.limits_watch import LimitsWatch
+from vgpu_hardware_check.gpu_checks import check_hooks
 from vgpu_simulator.node.folders import FIXTURES
 from vgpu_state.container_abi import Library
 from vgpu_state.errors import PreconditionFailed
@@ -110,6 +112,12 @@ def test_new_version_is_a_fault_only_if_a_limit_would_escape_through_it(tmp_path
         NotHooked(functions=tuple(needed.replace("_v2", "").split())),
         Hooked(bypassed=tuple(auxiliary.replace("_v2", "").split())),
     ]
+
+
+def test_hardware_check_passes_and_names_a_new_version_that_no_limit_needs(tmp_path):
+    check = check_hooks(SimpleNamespace(library_dir=newer_driver(tmp_path, "cuLaunchHostFunc").parent))
+
+    assert (check.result, check.message) == ("pass", "the library cannot intercept cuLaunchHostFunc, which no limit needs")
 
 
 async def test_new_version_that_no_limit_needs_is_logged_and_withholds_nothing(node, tmp_path):

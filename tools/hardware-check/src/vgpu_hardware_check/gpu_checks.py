@@ -71,6 +71,8 @@ def check_hooks(machine: Machine) -> Check:
             return failed(HOOKS, f"the library cannot intercept {', '.join(functions)}", remedies.WAY_BACK)
         case hook_check.Inconclusive(reason=reason):
             return skipped(HOOKS, timing.INCONCLUSIVE + reason)
+        case hook_check.Hooked(bypassed=bypassed) if bypassed:
+            return passed(HOOKS, f"the library cannot intercept {', '.join(bypassed)}, which no limit needs")
     return passed(HOOKS, "dlsym and cuGetProcAddress return each of the library's hooks")
 
 
