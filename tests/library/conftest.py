@@ -49,7 +49,6 @@ def paced(container: Container, native: Path) -> Callable[[int], Program]:
     def start(cores: int) -> Program:
         container.set_limits({0: container.slot(cores=cores)})
         use_virtual_time(container, native)
-        container.env["VGPU_MOCK_NVML_SLOWDOWN"] = "0"
         return container.start(SET_UP)
 
     return start

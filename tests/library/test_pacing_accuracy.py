@@ -12,6 +12,7 @@ pytestmark = pytest.mark.privileged
 OLD_QUERY, NEW_QUERY = "nvmlDeviceGetProcessUtilization", "nvmlDeviceGetProcessesUtilizationInfo"
 REAL_LAUNCHES = {"VGPU_MOCK_LAUNCH_NS": "3000"}
 HIDDEN_NEIGHBORS = {"VGPU_MOCK_QUIRK": "samples-hide-neighbors"}
+FOREIGN_SAMPLES = {"VGPU_MOCK_QUIRK": "samples-include-neighbors"}
 LENGTHS = {
     "20us": Workload(kernel_us=20, kernels=1000),
     "1ms": Workload(kernel_us=1000),
@@ -88,6 +89,41 @@ def test_20_cores_get_at_least_20_percent_beside_neighbors_that_the_samples_hide
     progress, *_ = machine.run((share(20), Workload(end_s=60)), *[(neighbor, busy(end_s=60))] * count, **HIDDEN_NEIGHBORS)
 
     assert progress.percent() == between(19, 28)
+
+
+@pytest.mark.parametrize(
+    ("cores", "workload", "count", "highest"),
+    [
+        (20, Workload(), 0, 21),
+        (20, Workload(), 1, 42),
+        (20, Workload(), 3, 25),
+        (45, Workload(), 1, 50),
+        (10, LENGTHS["20us"], 1, 22),
+        (10, LENGTHS["100ms"], 1, 22),
+        (20, Workload(kernel_us=100_000, kernels=50), 1, 42),
+    ],
+    ids=["alone", "one", "three", "nearly-half", "20us", "100ms", "deep-queue"],
+)
+def test_a_share_gets_its_cores_if_nvml_gives_it_the_neighbors_samples(machine, share, neighbor, cores, workload, count, highest):
+    jobs = (share(cores), replace(workload, end_s=45)), *[(neighbor, busy(end_s=45))] * count
+
+    progress, *_ = machine.run(*jobs, **FOREIGN_SAMPLES, **REAL_LAUNCHES)
+
+    assert progress.percent() == between(cores * 0.9, highest)
+
+
+def test_the_limit_is_exact_again_when_the_neighbor_whose_samples_it_got_has_left(machine, share, neighbor):
+    progress, _ = machine.run((share(30), Workload(end_s=45)), (neighbor, busy(end_s=15)), **FOREIGN_SAMPLES)
+
+    assert progress.percent(from_s=25) == between(27, 33)
+
+
+def test_a_small_share_is_not_charged_for_the_samples_of_a_light_neighbor(machine, share, neighbor):
+    light = Workload(kernel_us=8000, kernels=1, idle_us=92_000)
+
+    progress, _ = machine.run((share(5), Workload()), (neighbor, light), **FOREIGN_SAMPLES)
+
+    assert progress.percent() == between(4.5, 5.5)
 
 
 @pytest.mark.parametrize(
@@ -418,11 +454,12 @@ def test_copies_between_short_kernels_are_not_charged_beside_a_busy_neighbor(mac
     assert progress.percent() >= 2.4  # as without a limit
 
 
+@pytest.mark.parametrize("quirk", [{}, FOREIGN_SAMPLES], ids=["own-samples", "foreign-samples"])
 @pytest.mark.parametrize("count", [1, 3])
-def test_a_light_server_does_not_stall_when_busy_neighbors_come(machine, share, neighbor, count):
+def test_a_light_server_does_not_stall_when_busy_neighbors_come(machine, share, neighbor, count, quirk):
     server = Workload(kernel_us=1000, kernels=40, idle_us=260_000)
 
-    progress, *_ = machine.run((share(30), server), *[(neighbor, busy(start_s=10))] * count)
+    progress, *_ = machine.run((share(30), server), *[(neighbor, busy(start_s=10))] * count, **quirk)
 
     assert progress.longest_step_s <= 0.26 + 0.043 * (1 + count)
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from vgpu_testkit.library.pacing import OBSERVER
-from vgpu_testkit.library.workloads import preload_source
+from vgpu_testkit.library.pacing import HELPERS, OBSERVER
+from vgpu_testkit.library.workloads import preload_source, use_virtual_time
 
 pytestmark = pytest.mark.privileged
 
@@ -18,6 +18,89 @@ void observe_driver_call(const char *name) {
         stalls--, is_timed = 0, nanosleep(&(struct timespec){0, 80000000}, 0);
 }
 """
+# These kernels fill the GPU, so streams that start together all end late.
+WIDE = """
+    def launch_wide(spin, stream):
+        call("cuLaunchKernel", spin._function, 40, 1, 1, 1024, 1, 1, 0, stream, spin._parameters, 0)
+"""
+# Each has 1 s of work.
+JOBS = {
+    "long-kernels": 'seconds(kernel(200).launch, 5); call("cuCtxSynchronize")',
+    "short-kernels": 'seconds(kernel(0.5).launch, 2000); call("cuStreamSynchronize", 0)',
+    "copied-result": "spin = kernel(200); seconds(spin.launch, 5); spin.result()",
+    "timed": "milliseconds(kernel(200).launch, 5)",
+    "streams": 'spin = kernel(100); [launch_wide(spin, new_stream()) for _ in range(10)]; call("cuCtxSynchronize")',
+}
+
+
+@pytest.mark.parametrize("job", JOBS.values(), ids=JOBS)
+def test_a_process_for_each_job_is_limited(container, native, job):
+    """A child's virtual clock is its own, so the parent catches up with it."""
+    container.set_limits({0: container.slot(cores=10)})
+    use_virtual_time(container, native)
+    scenario = f"""
+        def run():
+            reader, writer = os.pipe()
+            if (child := os.fork()) == 0:
+                try:
+                    start(); {job}
+                    os.write(writer, b"%f" % time.monotonic())
+                finally:
+                    os._exit(0)
+            os.close(writer), os.waitpid(child, 0)
+            time.sleep(float(os.read(reader, 100)) - time.monotonic())
+        seconds(run, 2)
+        800 / seconds(run, 8)
+    """
+
+    assert container.start(HELPERS + WIDE)(scenario) == pytest.approx(10, abs=1)
+
+
+@pytest.mark.parametrize("job", JOBS.values(), ids=JOBS)
+def test_a_context_for_each_job_is_limited(paced, job):
+    program = paced(10)
+    program(HELPERS + WIDE)
+    scenario = f"""
+        def run():
+            context = get("cuCtxCreate", 0, 0, 0, 0)
+            {job}
+            call("cuCtxDestroy", context)
+        seconds(run, 2)
+        800 / seconds(run, 8)
+    """
+
+    assert program(scenario) == pytest.approx(10, abs=1)
+
+
+def test_contexts_whose_work_only_nvml_sees_are_limited(container, paced):
+    container.env["CUDA_LAUNCH_BLOCKING"] = "1"
+    scenario = """
+        def run():
+            context = get("cuCtxCreate", 0, 0, 0, 0)
+            seconds(kernel(100).launch, 5)
+            call("cuCtxSynchronize"), call("cuCtxDestroy", context)
+        seconds(run, 20)
+        2000 / seconds(run, 40)
+    """
+
+    assert paced(30)(scenario) == pytest.approx(30, rel=0.1)
+
+
+@pytest.mark.parametrize(("streams", "ms"), [(4, 300), (16, 100), (60, 30)])
+def test_kernels_that_start_together_in_many_streams_are_limited(paced, streams, ms):
+    program = paced(10)
+    program(HELPERS + WIDE)
+    scenario = f"""
+        spin, streams = kernel({ms}), [new_stream() for _ in range({streams})]
+        def step():
+            for stream in streams:
+                launch_wide(spin, stream)
+            call("cuCtxSynchronize")
+        seconds(step, 20)
+        {streams * ms * 2} / seconds(step, 20)
+    """
+
+    assert program(scenario) == pytest.approx(10, abs=1)
 
 
 def test_a_stall_of_the_host_during_a_launch_causes_no_pause(container, paced):
@@ -43,7 +126,7 @@ def test_a_kernel_of_nccl_is_neither_delayed_nor_charged(paced):
         launch = lambda: call("cuLaunchKernel", function, *[1] * 6, 0, 0, parameters, 0)
         share = percent(launch)
         run_up_debt()
-        share, round(seconds(launch), 3)
+        share, round(seconds(launch), 2)  # the launch may ask NVML, which takes 3 ms
     """
 
     assert paced(10)(scenario) == [100, 0]
@@ -123,7 +206,7 @@ def test_a_stream_is_not_charged_for_waiting_for_a_collective_in_another(paced):
         percent(launch, stream=stream)
     """
 
-    assert paced(10)(scenario) == 100
+    assert paced(10)(scenario) >= 99  # events and NVML take the rest
 
 
 def test_a_failed_launch_returns_its_error(paced):

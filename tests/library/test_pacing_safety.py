@@ -208,10 +208,10 @@ def test_a_damaged_account_delays_a_launch_by_four_seconds_at_most(paced):
         spin = kernel(10)
         def damaged(seed):
             with open({LEDGER!r}, "r+b") as ledger:
-                ledger.seek(-16 * ACCOUNT_BYTES, os.SEEK_END)
-                ledger.write(random.Random(seed).randbytes(ACCOUNT_BYTES) if seed > 255 else bytes([seed]) * ACCOUNT_BYTES)
+                size = ledger.seek(0, os.SEEK_END) - ledger.seek(AFTER_ROWS)
+                ledger.write(random.Random(seed).randbytes(size) if seed > 255 else bytes([seed]) * size)
             return max(seconds(lambda: (spin.launch(), call("cuStreamSynchronize", 0))) for _ in range(20))
-        ACCOUNT_BYTES = 32912
+        AFTER_ROWS = 8 + 1024 * 392
         round(max(map(damaged, [0, 0x7F, 0x80, 0xFF, *range(256, 290)])), 1)
     """
 

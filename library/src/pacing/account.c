@@ -89,24 +89,26 @@ static int64_t count_ticks(const struct account *account, struct interval interv
     return time_ns;
 }
 
-/* The scale takes out neighbors' time slices, so one just before the work belongs to it. That never costs more than the work. */
-static struct interval chargeable_part(struct work work, double scale, int percent)
+static int64_t unscaled(int64_t work_ns, double scale)
 {
-    int64_t most_ns = time_min(work.busy.to_ns - work.busy.from_ns, MAX_LAUNCH_COST_NS * work.launches * percent / 100);
-    int64_t longest_ns = (int64_t)number_clamp((double)most_ns / scale, 0, MAX_DEBT_NS);
-    int64_t from_ns = time_max(work.ready_ns, time_min(work.busy.to_ns - longest_ns, work.busy.from_ns));
-    return (struct interval){from_ns, time_min(from_ns + longest_ns, work.busy.to_ns)};
+    return (int64_t)number_clamp((double)work_ns / scale, 0, MAX_DEBT_NS);
 }
 
+/* Only new ticks count toward a launch's highest cost, so launches that start together each have their own. */
 void account_charge(struct account *account, struct work work, struct rate rate, int64_t now_ns)
 {
+    account->unseen_ns += work.unseen_ns;
     double scale = meter_scale(account_meter(account));
-    struct interval busy = chargeable_part(work, scale, rate.percent);
-    /* The ticks that are forgiven stay unset, because they may be those of another thread's launches in the same stream. */
-    account_waive(account, work.busy.to_ns - busy.to_ns);
+    int64_t most_ns = unscaled(MAX_LAUNCH_COST_NS * work.launches * rate.percent / 100, scale);
+    int64_t longest_ns = time_min(unscaled(work.busy.to_ns - work.busy.from_ns, scale), most_ns);
+    /* The scale takes out neighbors' time slices, so one just before the work belongs to it. That costs at most the work. */
+    struct interval busy = {time_max(work.ready_ns, time_min(work.busy.to_ns - longest_ns, work.busy.from_ns)), work.busy.to_ns};
+    /* The ticks that are forgiven stay unset, because other launches may have run in them. */
     int64_t timed_ns = 0;
-    for (int64_t word = word_at(busy.from_ns); word <= word_at(busy.to_ns); word++)
+    int64_t word = word_at(busy.from_ns);
+    for (; word <= word_at(busy.to_ns) && timed_ns < most_ns; word++)
         timed_ns += duration_of(set_ticks(account, word, bits_in(word, busy), now_ns));
+    account_waive(account, time_max(busy.to_ns - (word * WORD_TICKS << TICK_SHIFT), 0));
     if (timed_ns == 0)
         return;
     account->timed_ns += timed_ns;
@@ -116,6 +118,12 @@ void account_charge(struct account *account, struct work work, struct rate rate,
 void account_waive(struct account *account, int64_t time_ns)
 {
     account->waived_ns += time_ns;
+}
+
+void account_note_unseen(struct account *account, struct interval interval)
+{
+    interval.from_ns = time_max(interval.from_ns, interval.to_ns - MAX_DEBT_NS);
+    account->unseen_ns += time_max(interval.to_ns - interval.from_ns - count_ticks(account, interval), 0);
 }
 
 void account_exempt(struct account *account, int64_t until_ns)
@@ -142,12 +150,37 @@ static void store_meter(struct account *account, const struct meter *meter)
         account->meter[i] = words[i];
 }
 
-bool account_claim_reading(struct account *account, int64_t age_ns, int64_t now_ns)
+static bool is_within_limit(const struct account *account, struct rate rate, int64_t since_ns, int64_t now_ns)
+{
+    int64_t most_ns = time_clamp(account->timed_ns, 0, MAX_DEBT_NS) + time_clamp(account->unseen_ns, 0, MAX_DEBT_NS);
+    int64_t passed_ns = now_ns - time_clamp(since_ns, 0, now_ns);
+    return rate.savings_percent == 0 && account->waived_ns == 0 && most_ns * 100 / rate.percent < passed_ns &&
+           account_debt_ns(account, now_ns) < FREE_DEBT_NS;
+}
+
+/* The next reading begins a second earlier, so that its first sample, which begins at an unknown time, matters little. */
+static void skip_reading(struct account *account, int64_t now_ns)
+{
+    struct meter meter = account_meter(account);
+    meter.sampled_until_ns = (double)(now_ns - SECOND_NS);
+    meter.unsampled_ns = (double)count_ticks(account, (struct interval){now_ns - SECOND_NS, now_ns});
+    meter.foreign_ns = (double)-time_clamp(atomic_exchange(&account->unseen_ns, 0), 0, SECOND_NS);
+    store_meter(account, &meter);
+    account_drop_savings(account, now_ns);
+    account->timed_ns = account->lapsed_ns = 0;
+}
+
+bool account_claim_reading(struct account *account, int64_t age_ns, struct rate rate, int64_t now_ns)
 {
     /* Another process can have read the clock a moment later. */
     int64_t read_at_ns = account->read_at_ns;
     bool is_recent = read_at_ns > now_ns - age_ns && read_at_ns < now_ns + age_ns;
-    return !is_recent && atomic_compare_exchange_strong(&account->read_at_ns, &read_at_ns, now_ns);
+    if (is_recent || !atomic_compare_exchange_strong(&account->read_at_ns, &read_at_ns, now_ns))
+        return false;
+    if (!is_within_limit(account, rate, read_at_ns, now_ns))
+        return true;
+    skip_reading(account, now_ns);
+    return false;
 }
 
 void account_rebill(struct account *account, struct utilization utilization, int cores_percent, struct rate rate, int64_t now_ns)
@@ -158,10 +191,11 @@ void account_rebill(struct account *account, struct utilization utilization, int
     struct timings timings = {
         .added_ns = time_clamp(atomic_exchange(&account->timed_ns, 0), 0, MAX_DEBT_NS),
         .waived_ns = time_clamp(atomic_exchange(&account->waived_ns, 0), 0, MAX_DEBT_NS),
+        .unseen_ns = time_clamp(atomic_exchange(&account->unseen_ns, 0), 0, MAX_DEBT_NS),
         .unsampled_ns = count_ticks(account, (struct interval){time_max(utilization.span.to_ns, now_ns - SECOND_NS), now_ns}),
         .has_free_work = account->exempt_until_ns > utilization.span.from_ns,
     };
-    int64_t owed_ns = (int64_t)number_clamp(meter_rebill(&meter, utilization, timings), -MAX_DEBT_NS, MAX_DEBT_NS);
+    int64_t owed_ns = (int64_t)number_clamp(meter_rebill(&meter, &utilization, timings), -MAX_DEBT_NS, MAX_DEBT_NS);
     meter_note_neighbors(&meter, utilization, cores_percent);
     store_meter(account, &meter);
     /* Had this work been charged when it ran, the time without a debt would have paid for it. */

@@ -26,6 +26,7 @@ int64_t account_debt_ns(const struct account *account, int64_t now_ns);
 struct work {
     int64_t ready_ns; /* since then, they have waited only for the GPU */
     struct interval busy;
+    int64_t unseen_ns; /* before that, they may have run for this long */
     unsigned launches;
 };
 
@@ -35,6 +36,9 @@ void account_charge(struct account *account, struct work work, struct rate rate,
 /* Notes the time of work that is free, which NVML will show. */
 void account_waive(struct account *account, int64_t time_ns);
 
+/* Notes that work may have run in the part of an interval that is not charged. */
+void account_note_unseen(struct account *account, struct interval interval);
+
 /* Notes that NVML will show an unknown amount of free work, until that time at most. */
 void account_exempt(struct account *account, int64_t until_ns);
 
@@ -42,8 +46,9 @@ void account_drop_savings(struct account *account, int64_t now_ns);
 
 struct meter account_meter(const struct account *account);
 
-/* Returns true for only one caller, and only if the last such call is that old. The caller then calls account_rebill. */
-bool account_claim_reading(struct account *account, int64_t age_ns, int64_t now_ns);
+/* Returns true for only one caller, and only if the last reading is that old. The caller then calls account_rebill. A reading
+ * takes milliseconds, so it is skipped if the container is within a fixed limit whatever NVML says. */
+bool account_claim_reading(struct account *account, int64_t age_ns, struct rate rate, int64_t now_ns);
 
 /* Corrects the charges since the last reading by NVML's figures. */
 void account_rebill(struct account *account, struct utilization utilization, int cores_percent, struct rate rate, int64_t now_ns);

@@ -49,8 +49,7 @@ struct lane *lanes_take(struct lanes *lanes, CUstream stream, unsigned synchroni
         found = &lanes->all[lanes->count++];
     if (found->oldest != nullptr)
         lanes_pop(lanes, found, nullptr);
-    *found =
-        (struct lane){.stream = stream, .thread = pthread_self(), .launched_ns = now_ns, .synchronizations = synchronizations};
+    *found = (struct lane){.stream = stream, .thread = pthread_self(), .synchronizations = synchronizations};
     return found;
 }
 
@@ -115,7 +114,7 @@ struct run *lanes_add(struct lanes *lanes, struct lane *lane, const struct launc
     run->shape = shape_of(launch);
     run->predicted_ns += predicted_ns;
     lane->queued_ns += predicted_ns;
-    lane->launched_ns = now_ns;
+    lane->launched_ns = run->used_ns = now_ns;
     lane->burst_length++;
     lane->begins_step &= launch->is_collective; /* which cannot pause */
     if (!is_last && !is_complete(lane, run->predicted_ns, lane->burst_length))
@@ -136,6 +135,15 @@ struct run *lane_cut(struct lane *lane, int64_t now_ns)
     }
     lane->open = nullptr;
     return run;
+}
+
+int64_t lanes_last_open_ns(const struct lanes *lanes)
+{
+    int64_t last_ns = 0;
+    for (const struct lane *lane = lanes->all; lane < lanes->all + lanes->count; lane++)
+        if (lane->open != nullptr)
+            last_ns = time_max(last_ns, lane->launched_ns);
+    return last_ns;
 }
 
 static void learn(uint32_t *shape_us, const struct run *run, int64_t busy_ns)

@@ -68,6 +68,9 @@ struct run *lanes_add(struct lanes *lanes, struct lane *lane, const struct launc
 /* Returns the open run, which the caller must close, or nullptr. */
 struct run *lane_cut(struct lane *lane, int64_t now_ns);
 
+/* Returns the time of the last launch into a run that is still open, or 0. */
+int64_t lanes_last_open_ns(const struct lanes *lanes);
+
 /* Removes the oldest run. `busy` is its time, or nullptr if it has none. */
 void lanes_pop(struct lanes *lanes, struct lane *lane, const struct interval *busy);
 

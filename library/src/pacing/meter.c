@@ -15,6 +15,9 @@
 /* Each sample goes to only one process, so a reading often misses a neighbor. */
 #define REMEMBERED_NS (5.0 * SECOND_NS)
 
+/* NVML can be this far ahead of the events, which show a run only when it has ended. */
+#define AHEAD_NS (0.5 * SECOND_NS)
+
 /* `balance` leaves a tenth of the GPU idle. On a full GPU it could not see that a neighbor wants more. */
 enum { TARGET_PERCENT = 90, FULL_PERCENT = 97 };
 
@@ -33,12 +36,33 @@ static double neighbors_of(const struct meter *meter, struct utilization utiliza
     return is_remembered && meter->neighbors > utilization.neighbors ? meter->neighbors : utilization.neighbors;
 }
 
+/* In a PID namespace, NVML can give a process the samples of all others. Returns true if it does. Its figure is then useless. */
+static bool remove_foreign(struct meter *meter, struct utilization *reading, double timed_ns, struct timings timings)
+{
+    double span_ns = (double)(reading->span.to_ns - reading->span.from_ns);
+    double before_ns = meter->foreign_ns;
+    double excess_ns = reading->own * span_ns - timed_ns - (double)(timings.waived_ns + timings.unseen_ns);
+    /* Some of the unseen time may be after the latest sample. */
+    double after_ns = number_clamp(before_ns + (timings.has_free_work ? 0 : excess_ns), (double)-timings.unseen_ns,
+                                   reading->neighbors > 0 ? 0 : 0x1p62);
+    meter->foreign_ns = after_ns < 0 ? after_ns : number_clamp(after_ns - LEAST_HIDDEN * span_ns, 0, 2 * AHEAD_NS);
+    if (after_ns > AHEAD_NS) {
+        reading->own = 0;
+        reading->neighbors = HIDDEN_NEIGHBORS;
+        meter->unbilled_ns = meter->missed_ns = 0;
+    } else if (meter->neighbors == 0) {
+        double added_ns = number_clamp(after_ns, 0, AHEAD_NS) - number_clamp(before_ns, 0, AHEAD_NS);
+        reading->own -= added_ns / span_ns;
+    }
+    return after_ns > AHEAD_NS;
+}
+
 /* While the container had no work, the GPU was busy exactly when a neighbor had some. This needs no sample's process, so it is
  * free of their noise. A span says less the less idle time the container had. `timed` is the events' part of the span. */
 static double contention_of(const struct meter *meter, double timed, struct utilization utilization)
 {
     /* An NVML that never shows the container must not lift its limit. */
-    if (utilization.own == 0 && utilization.busy - timed < LEAST_HIDDEN)
+    if (utilization.own == 0 && meter->foreign_ns <= 0 && utilization.busy - timed < LEAST_HIDDEN)
         return 0;
     double before = meter->neighbors == 0 ? 1 : number_clamp(meter->contention, 0, 1);
     double seen = utilization.neighbors == 0 ? 0 : number_clamp((utilization.busy - timed) / (1 - timed), 0, 1);
@@ -83,33 +107,36 @@ static double find_surplus_ns(struct meter *meter, struct utilization utilizatio
     return surplus_ns;
 }
 
-double meter_rebill(struct meter *meter, struct utilization utilization, struct timings timings)
+double meter_rebill(struct meter *meter, struct utilization *reading, struct timings timings)
 {
-    double span_ns = (double)(utilization.span.to_ns - utilization.span.from_ns);
+    double span_ns = (double)(reading->span.to_ns - reading->span.from_ns);
     double charged_ns = meter->unsampled_ns + (double)timings.added_ns;
     double scale_before = meter_scale(*meter);
-    bool is_comparable = (double)utilization.span.from_ns <= meter->sampled_until_ns + MILLISECOND_NS;
-    meter->is_known = utilization.is_known;
-    meter->sampled_until_ns = (double)utilization.span.to_ns;
+    bool is_comparable = (double)reading->span.from_ns <= meter->sampled_until_ns + MILLISECOND_NS;
+    meter->is_known = reading->is_known;
+    meter->sampled_until_ns = (double)reading->span.to_ns;
     meter->unsampled_ns = span_ns > 0 ? (double)timings.unsampled_ns : charged_ns;
-    if (!utilization.is_known)
+    if (!reading->is_known)
         meter->discount = meter->unsampled_ns = 0;
-    if (!utilization.is_known || span_ns <= 0)
+    if (!reading->is_known || span_ns <= 0) {
+        meter->foreign_ns -= (double)timings.unseen_ns;
         return 0;
+    }
 
     double timed_ns = number_clamp(charged_ns - meter->unsampled_ns, 0, span_ns);
     double timed = is_comparable ? timed_ns / span_ns : 0;
-    meter->contention = contention_of(meter, timed, utilization);
-    double scale = scale_of(meter, timed, utilization);
+    bool is_foreign = is_comparable && remove_foreign(meter, reading, timed_ns, timings);
+    meter->contention = contention_of(meter, timed, *reading);
+    double scale = scale_of(meter, timed, *reading);
     meter->discount = 1 - scale;
     if (!is_comparable)
         return 0;
     double owed_ns = (scale - scale_before) * (timed_ns + meter->unsampled_ns);
-    if (timings.has_free_work)
+    if (timings.has_free_work || is_foreign)
         return owed_ns;
-    owed_ns += find_missed_ns(meter, utilization, timed_ns * scale, (double)timings.waived_ns);
+    owed_ns += find_missed_ns(meter, *reading, timed_ns * scale, (double)timings.waived_ns);
     /* Free work may overlap with other work, so it explains any surplus. */
-    double surplus_ns = number_clamp(find_surplus_ns(meter, utilization), 0, timings.waived_ns > 0 ? 0 : timed_ns * scale);
+    double surplus_ns = number_clamp(find_surplus_ns(meter, *reading), 0, timings.waived_ns > 0 ? 0 : timed_ns * scale);
     return owed_ns - surplus_ns;
 }
 

@@ -19,6 +19,8 @@ struct meter {
     double missed_at_ns; /* when that was last much */
     double variance_ns2;
 
+    double foreign_ns; /* what NVML has recently attributed to the container beyond all that it can have done */
+
     double is_known;  /* 1 if NVML reports utilization */
     double neighbors; /* the most processes of other containers that a recent reading had */
     double counted_at_ns;
@@ -30,6 +32,7 @@ struct meter {
 struct timings {
     int64_t added_ns;     /* since the last reading */
     int64_t waived_ns;    /* the same for work that is free */
+    int64_t unseen_ns;    /* and for the most that they can have missed */
     int64_t unsampled_ns; /* after NVML's latest sample */
     bool has_free_work;   /* NVML's samples may include work that was not timed, and must not be charged */
 };
@@ -39,8 +42,9 @@ static inline double meter_scale(struct meter meter)
     return number_clamp(1 - meter.discount, 0, 1);
 }
 
-/* Adds a reading, and returns the work that the charges so far have missed. It is negative if they were too high. */
-double meter_rebill(struct meter *meter, struct utilization utilization, struct timings timings);
+/* Adds a reading, and returns the work that the charges so far have missed. It is negative if they were too high.
+ * It removes from the reading what cannot be the container's. */
+double meter_rebill(struct meter *meter, struct utilization *reading, struct timings timings);
 
 /* Call this after meter_rebill. */
 void meter_note_neighbors(struct meter *meter, struct utilization utilization, int cores_percent);

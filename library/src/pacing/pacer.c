@@ -14,6 +14,9 @@
  * NVML sees would run and pause for seconds at a time. */
 #define FRESH_READING_AGE_NS (200 * MILLISECOND_NS)
 
+/* An open run for which the program does not wait is taken to have ended after this time. */
+#define LONGEST_UNSEEN_NS (2 * SECOND_NS)
+
 /* The list only grows, so it is searched without the lock. A forked child takes no lock here: its driver calls fail first. */
 static struct pacer *_Atomic pacers;
 static pthread_mutex_t list_mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -60,8 +63,10 @@ static void set_up(struct pacer *pacer, CUcontext context)
     struct share share;
     bool has_share = context_device(context, &device) == CUDA_SUCCESS && share_of_device(device, &share) == CUDA_SUCCESS;
     pacer->uuid = has_share ? share.limits.uuid : nullptr;
-    pacer->account = has_share ? &ledger()->accounts[share.limits.slot] : nullptr;
-    pacer->limits_sequence = UINT64_MAX;
+    struct account *account = has_share ? &ledger()->accounts[share.limits.slot] : nullptr;
+    if (account != pacer->account)
+        pacer->limits_sequence = UINT64_MAX;
+    pacer->account = account;
 }
 
 struct pacer *pacer_lock(CUcontext context)
@@ -97,10 +102,12 @@ void pacer_unlock(struct pacer *pacer)
 
 static void book(const struct pacer *pacer, const struct run *run, struct interval busy)
 {
+    int64_t unseen_ns = time_max((run->is_late ? run->used_ns + GAP_NS : run->closed_ns) - run->started_ns, 0);
+    struct work work = {.ready_ns = run->closed_ns, .busy = busy, .unseen_ns = unseen_ns, .launches = run->launches};
     if (run->is_collective)
         account_waive(pacer->account, busy.to_ns - busy.from_ns);
     else
-        account_charge(pacer->account, (struct work){run->closed_ns, busy, run->launches}, pacer->rate, clock_now_ns());
+        account_charge(pacer->account, work, pacer->rate, clock_now_ns());
 }
 
 static void settle(struct pacer *pacer, struct lane *lane)
@@ -119,6 +126,22 @@ static void settle(struct pacer *pacer, struct lane *lane)
             book(pacer, run, busy);
         lanes_pop(&pacer->lanes, lane, result == CUDA_SUCCESS ? &busy : nullptr);
     }
+}
+
+static void settle_all(struct pacer *pacer)
+{
+    CUstreamCaptureMode mode = capture_relax();
+    for (struct lane *lane = pacer->lanes.all; lane < pacer->lanes.all + pacer->lanes.count; lane++)
+        settle(pacer, lane);
+    capture_restore(mode);
+}
+
+/* A run that is still open may hold a long kernel, against its prediction. */
+static void note_unseen(struct pacer *pacer, int64_t now_ns)
+{
+    if (pacer->rate.percent != NO_LIMIT_PERCENT)
+        account_note_unseen(pacer->account, (struct interval){pacer->unseen_until_ns, now_ns});
+    pacer->unseen_until_ns = now_ns;
 }
 
 static struct rate rate_of(const struct pacer *pacer, const struct limits *limits)
@@ -149,8 +172,8 @@ static bool is_reading_due(struct pacer *pacer)
     bool has_paused = pacer->now_ns - pacer->steps.resumed_ns < LONGEST_PAUSE_NS;
     bool gets_into_debt = !has_paused && account_debt_ns(pacer->account, pacer->now_ns) > FREE_DEBT_NS;
     bool is_unseen = (double)pacer->now_ns - account_meter(pacer->account).missed_at_ns < LONGEST_PAUSE_NS;
-    return account_claim_reading(
-        pacer->account, gets_into_debt || (has_paused && is_unseen) ? FRESH_READING_AGE_NS : READING_AGE_NS, pacer->now_ns);
+    int64_t age_ns = gets_into_debt || (has_paused && is_unseen) ? FRESH_READING_AGE_NS : READING_AGE_NS;
+    return account_claim_reading(pacer->account, age_ns, pacer->rate, pacer->now_ns);
 }
 
 static bool read_nvml(struct pacer *pacer, const struct limits *limits)
@@ -176,10 +199,7 @@ bool pacer_refresh(struct pacer *pacer)
     bool has_limit = pacer->uuid != nullptr && limits_of_gpu(pacer->uuid, &limits) && limits.cores_percent != NO_LIMIT_PERCENT;
     pacer->rate = has_limit ? rate_of(pacer, &limits) : (struct rate){.percent = NO_LIMIT_PERCENT};
     pacer->now_ns = clock_now_ns();
-    CUstreamCaptureMode mode = capture_relax();
-    for (struct lane *lane = pacer->lanes.all; lane < pacer->lanes.all + pacer->lanes.count; lane++)
-        settle(pacer, lane);
-    capture_restore(mode);
+    settle_all(pacer);
     if (has_limit)
         note_limits(pacer, &limits);
     if (has_limit && is_reading_due(pacer) && !read_nvml(pacer, &limits))
@@ -199,7 +219,30 @@ bool pacer_sleep(struct pacer *pacer, int64_t duration_ns)
     pthread_mutex_unlock(&pacer->mutex);
     clock_sleep_ns(duration_ns);
     pthread_mutex_lock(&pacer->mutex);
-    return is_same_context(pacer, set_ups) && pacer_refresh(pacer);
+    if (!is_same_context(pacer, set_ups))
+        return false;
+    int64_t now_ns = clock_now_ns();
+    if (lanes_last_open_ns(&pacer->lanes) > time_max(pacer->waited_ns, now_ns - LONGEST_UNSEEN_NS))
+        note_unseen(pacer, now_ns);
+    return pacer_refresh(pacer);
+}
+
+static struct pacer *lock_if_known(CUcontext context)
+{
+    return context == nullptr || find(context) == nullptr ? nullptr : pacer_lock(context);
+}
+
+void pacer_settle_context(CUcontext context)
+{
+    DEFER_CANCELLATION();
+    struct pacer *pacer = lock_if_known(context);
+    if (pacer == nullptr)
+        return;
+    settle_all(pacer);
+    pacer->waited_ns = clock_now_ns();
+    if (lanes_last_open_ns(&pacer->lanes) != 0)
+        note_unseen(pacer, pacer->waited_ns);
+    pacer_unlock(pacer);
 }
 
 void pacer_forget_context(CUcontext context)
@@ -220,9 +263,10 @@ static void destroy_event(CUevent event)
 void pacer_release_context(CUcontext context)
 {
     DEFER_CANCELLATION();
-    struct pacer *pacer = context == nullptr || find(context) == nullptr ? nullptr : pacer_lock(context);
+    struct pacer *pacer = lock_if_known(context);
     if (pacer == nullptr)
         return;
+    settle_all(pacer);
     lanes_clear(&pacer->lanes);
     destroy_event(pacer->anchor.event);
     for (const struct run *run = pacer->lanes.unused; run != nullptr; run = run->next) {

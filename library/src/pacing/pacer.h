@@ -22,6 +22,8 @@ struct pacer {
     struct rate rate;
     int64_t debt_ns;
 
+    int64_t waited_ns;       /* when a wait for the GPU has last returned */
+    int64_t unseen_until_ns; /* the account knows of earlier launches and waits */
     int64_t impatient_until_ns;
     struct steps steps;
     struct anchor anchor;
@@ -42,6 +44,9 @@ bool pacer_refresh(struct pacer *pacer);
 
 /* Sleeps without the lock, and refreshes. */
 bool pacer_sleep(struct pacer *pacer, int64_t duration_ns);
+
+/* Charges the runs that have ended. Call it after a wait for the GPU, and before a context may end, but not in a forked child. */
+void pacer_settle_context(CUcontext context);
 
 /* Call this when a context has ended. Its events have ended with it, and the driver may reuse its handle. */
 void pacer_forget_context(CUcontext context);

@@ -4,6 +4,7 @@
 #include "driver/streams.h"
 #include "memory/kernels.h"
 #include "pacing/pacer.h"
+#include "pacing/threads.h"
 #include "share/membership.h"
 #include "system/cancellation.h"
 
@@ -15,23 +16,9 @@
 #define PATIENCE_NS (2 * SECOND_NS)
 #define IMPATIENCE_NS (60 * SECOND_NS)
 
-/* How often each thread has synchronized. The library can have no thread-local variable, and a collision only ends a step. */
-enum { THREAD_BITS = 8 };
-static atomic_uint synchronizations[1 << THREAD_BITS];
-
-static atomic_uint *own_synchronizations(void)
-{
-    return &synchronizations[(uintptr_t)pthread_self() * UINT64_C(0x9E3779B97F4A7C15) >> (64 - THREAD_BITS)];
-}
-
-void pacing_note_synchronization(void)
-{
-    ++*own_synchronizations();
-}
-
 static struct lane *find_lane(struct pacer *pacer, CUstream stream)
 {
-    return lanes_find(&pacer->lanes, stream, *own_synchronizations());
+    return lanes_find(&pacer->lanes, stream, thread_synchronizations());
 }
 
 /* Only the first launch of a run can pause. */
@@ -45,7 +32,10 @@ static enum fit fit_of(const struct pacer *pacer, const struct lane *lane, const
 
 static struct run *add(struct pacer *pacer, struct lane *lane, const struct launch *launch, int64_t now_ns)
 {
+    thread_note(LAUNCHES);
+    pacer->unseen_until_ns = now_ns;
     pacer->steps.launches++;
+    pacer->steps.lanes += lane->launched_ns < pacer->steps.began_ns;
     return lanes_add(&pacer->lanes, lane, launch, pacer->rate.percent, now_ns);
 }
 
@@ -116,7 +106,7 @@ static bool wait_for_room(struct pacer *pacer, CUstream stream, bool needs_all)
  * but only the first pauses, so that they still overlap. */
 static bool pause_if_due(struct pacer *pacer, bool ends_step)
 {
-    if (ends_step && pacer->now_ns - pacer->steps.began_ns >= GAP_NS)
+    if ((ends_step && pacer->now_ns - pacer->steps.began_ns >= GAP_NS) || pacer->now_ns < pacer->steps.inherited_until_ns)
         steps_end(&pacer->steps, pacer->debt_ns, pacer->rate.percent, pacer->now_ns);
     int64_t deadline_ns = pacer->steps.began_ns;
     while (pacer->now_ns < deadline_ns && pacer->debt_ns > FREE_DEBT_NS)
@@ -128,12 +118,16 @@ static bool pause_if_due(struct pacer *pacer, bool ends_step)
 static bool wait_for_turn(struct pacer *pacer, const struct launch *launch)
 {
     const struct lane *lane = find_lane(pacer, launch->stream);
+    bool is_behind = steps_are_behind(&pacer->steps, pacer->debt_ns, pacer->rate.percent, pacer->now_ns);
+    /* A program may wait for the GPU in a way that passes no hook, and its events may be those of another context. */
+    bool is_overdue = pacer->now_ns - pacer->steps.began_ns > SECOND_NS;
+    if (thread_may_be_timing() && !is_behind && !is_overdue &&
+        (lane == nullptr || sequence_is_short(&lane->sequence, pacer->rate.percent)))
+        return wait_for_room(pacer, launch->stream, false);
     if (lane == nullptr)
         return pause_if_due(pacer, true);
-    bool drains = must_drain(pacer, lane, launch) || steps_are_behind(pacer->debt_ns, pacer->rate.percent);
-    /* A program may wait for the GPU in a way that passes no hook, with launches that the events miss. */
-    bool is_overdue = lane->oldest == nullptr && pacer->now_ns - pacer->steps.began_ns > SECOND_NS;
-    bool ends_step = lane->begins_step || drains || is_overdue;
+    bool drains = must_drain(pacer, lane, launch) || is_behind;
+    bool ends_step = lane->begins_step || drains || (is_overdue && lane->oldest == nullptr);
     return wait_for_room(pacer, launch->stream, drains) && pause_if_due(pacer, ends_step);
 }
 
@@ -144,7 +138,7 @@ static struct run *admit(struct pacer *pacer, CUcontext context, struct launch *
         (!launch->is_collective && !wait_for_turn(pacer, launch)))
         return nullptr;
     int64_t now_ns = clock_now_ns();
-    struct lane *lane = lanes_take(&pacer->lanes, launch->stream, *own_synchronizations(), now_ns);
+    struct lane *lane = lanes_take(&pacer->lanes, launch->stream, thread_synchronizations(), now_ns);
     struct run *run = lanes_next_run(&pacer->lanes);
     if (lane == nullptr || run == nullptr || !run_ensure_events(run, context))
         return nullptr;
@@ -184,11 +178,31 @@ CUresult pacing_end(const struct launch *launch, CUresult result)
     return result;
 }
 
+/* Returns nullptr for a stream that the library must leave alone. */
+static CUcontext paced_context(CUstream stream)
+{
+    CUcontext context = stream_is_capturing(stream) ? nullptr : stream_context_or_null(stream);
+    return context != nullptr && membership_join() == CUDA_SUCCESS ? context : nullptr;
+}
+
 void pacing_close_run(CUstream stream)
 {
     DEFER_CANCELLATION();
-    CUcontext context = nullptr;
-    if (!stream_is_capturing(stream) && stream_context(stream, &context) == CUDA_SUCCESS && context != nullptr &&
-        membership_join() == CUDA_SUCCESS)
+    CUcontext context = paced_context(stream);
+    if (context != nullptr)
         close_run(context, stream, nullptr);
+}
+
+void pacing_begin_event(CUstream stream)
+{
+    if (!thread_note(RECORDS_EVENT))
+        return;
+    DEFER_CANCELLATION();
+    CUcontext context = paced_context(stream);
+    struct pacer *pacer = context == nullptr ? nullptr : pacer_lock(context);
+    if (pacer == nullptr)
+        return;
+    if (pacer_refresh(pacer) && pacer->rate.percent != NO_LIMIT_PERCENT)
+        pause_if_due(pacer, true);
+    pacer_unlock(pacer);
 }

@@ -2,7 +2,7 @@
  *
  * 1. Only measured time is charged: by events at once, and corrected by NVML later. A prediction never is (runs.c, meter.c).
  * 2. A moment is charged once, however many streams, threads and processes of the container work in it (account.c).
- * 3. A launch pauses only while the debt exceeds FREE_DEBT_NS. With 1 and 2, a program below its limit never pauses (steps.c).
+ * 3. A thread pauses only while the debt exceeds FREE_DEBT_NS. With 1 and 2, a program below its limit never pauses (steps.c).
  * 4. Debt ends only by time passing, or where account.h says that it is forgiven. So a program above its limit gets its
  * percentage.
  * 5. A prediction decides only where events go, and how much may be queued. A wrong one leaves the GPU with work (lanes.c).
@@ -21,5 +21,5 @@ CUresult pacing_end(const struct launch *launch, CUresult result);
 /* Call this before a stream gets something that takes time, but is no kernel. */
 void pacing_close_run(CUstream stream);
 
-/* Call this when the thread waits for the GPU. */
-void pacing_note_synchronization(void);
+/* Call this before the program records an event. It pauses if the event begins a step, as threads.h explains. */
+void pacing_begin_event(CUstream stream);

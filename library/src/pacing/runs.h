@@ -17,6 +17,8 @@ struct run {
     CUevent end;
     int64_t opened_ns;
     int64_t closed_ns;
+    int64_t started_ns; /* on the GPU; known once it is read */
+    int64_t used_ns;    /* the time of its last launch */
 
     unsigned launches;
     unsigned shape; /* of the last */

@@ -4,7 +4,7 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
-enum { TICK_WORDS = 4096, METER_WORDS = 12 };
+enum { TICK_WORDS = 4096, METER_WORDS = 13 };
 
 /* Only account.c reads and writes it. */
 struct account {
@@ -15,6 +15,7 @@ struct account {
     /* Since then. */
     _Atomic int64_t timed_ns;
     _Atomic int64_t waived_ns; /* that of collectives */
+    _Atomic int64_t unseen_ns; /* the time in which kernels may have run that the events miss */
     _Atomic int64_t lapsed_ns; /* the time in which there was no debt to pay */
 
     _Atomic double meter[METER_WORDS]; /* a struct meter */

@@ -29,11 +29,21 @@ void sequence_restart(struct sequence *sequence)
         .last_length = sequence->length, .last_work_ns = time_min(sequence->work_ns, most_ns), .mean_ns = sequence->mean_ns};
 }
 
-/* A sequence stays whole if one pause can pay for it. Others are cut into steps of CUT_NS at most. */
-static bool stays_whole(const struct sequence *sequence, int percent)
+static bool fits_one_pause(const struct sequence *sequence, int percent)
 {
     int64_t work_ns = sequence->length <= sequence->last_length ? sequence->last_work_ns : sequence->work_ns;
-    return sequence->last_length > 0 && work_ns <= LONGEST_PAUSE_NS * percent / 100;
+    return work_ns <= LONGEST_PAUSE_NS * percent / 100;
+}
+
+bool sequence_is_short(const struct sequence *sequence, int percent)
+{
+    return sequence->length == 0 || fits_one_pause(sequence, percent);
+}
+
+/* Other sequences are cut into steps of CUT_NS at most. */
+static bool stays_whole(const struct sequence *sequence, int percent)
+{
+    return sequence->last_length > 0 && fits_one_pause(sequence, percent);
 }
 
 /* The distance between two cuts is a power of two. So ranks whose predictions differ a little still agree on it. */
@@ -54,6 +64,10 @@ int64_t sequence_queue_ns(const struct sequence *sequence, int percent)
 
 void steps_end(struct steps *steps, int64_t debt_ns, int percent, int64_t now_ns)
 {
+    int64_t due_ns = time_max(debt_ns - FREE_DEBT_NS, 0);
+    if (steps->began_ns == 0)
+        *steps = (struct steps){.debt_ns = time_max(debt_ns, 0), .inherited_until_ns = now_ns + due_ns};
+
     int64_t launches = time_max(steps->launches, 1);
     int64_t added_ns = time_max(debt_ns - steps->debt_ns, 0) / launches;
     int64_t usual_ns = time_min(added_ns, steps->usual_ns + (added_ns - steps->usual_ns) * percent / 300);
@@ -62,17 +76,17 @@ void steps_end(struct steps *steps, int64_t debt_ns, int percent, int64_t now_ns
         steps->usual_ns = steps->usual_ns == 0 ? added_ns : usual_ns;
     usual_ns *= launches;
 
-    int64_t due_ns = time_max(debt_ns - FREE_DEBT_NS, 0);
     int64_t pause_ns = time_max(usual_ns + (due_ns - usual_ns) * percent / 200, due_ns - GRADUAL_NS * 100 / percent);
-    pause_ns = time_min(pause_ns, time_min(due_ns, LONGEST_PAUSE_NS));
-    steps->launches = 0;
+    pause_ns = time_max(pause_ns, steps->inherited_until_ns - now_ns);
+    pause_ns = time_min(pause_ns, time_min(due_ns, LONGEST_PAUSE_NS * time_max(steps->lanes, 1)));
+    steps->launches = steps->lanes = 0;
     steps->began_ns = now_ns + pause_ns;
     if (pause_ns > 0)
         steps->resumed_ns = steps->began_ns;
     steps->debt_ns = time_max(debt_ns - pause_ns, 0);
 }
 
-bool steps_are_behind(int64_t debt_ns, int percent)
+bool steps_are_behind(const struct steps *steps, int64_t debt_ns, int percent, int64_t now_ns)
 {
-    return debt_ns > GRADUAL_NS * 100 / percent + SECOND_NS;
+    return now_ns < steps->inherited_until_ns || debt_ns > GRADUAL_NS * 100 / percent + SECOND_NS;
 }

@@ -16,9 +16,6 @@ enum { MAX_SAMPLES = 256 };
 /* This keeps the last reading's latest sample out of the next, although the two clocks are not read at once. */
 enum { MARGIN_US = 10000 };
 
-/* Their number is unknown. Too few would take work from the program, and too many only leave the bill to NVML. */
-enum { HIDDEN_NEIGHBORS = 3 };
-
 /* This is too large for the stack of a thread that the program has made small. */
 struct samples {
     unsigned count;

@@ -6,6 +6,9 @@
 /* A smaller part of the GPU's time that belongs to no process may come from rounding. */
 #define LEAST_HIDDEN 0.1
 
+/* Their number is unknown. Too few would take work from the program. */
+enum { HIDDEN_NEIGHBORS = 3 };
+
 struct utilization {
     bool is_known;
     unsigned samples;

@@ -81,7 +81,6 @@ def run_steps(program: Path, container: Container, native: Path, steps: Sequence
     folder = Path(tempfile.mkdtemp(dir=container.driver.folder))
     (folder / "clock").touch()
     use_virtual_time(container, native)
-    container.env["VGPU_MOCK_NVML_SLOWDOWN"] = "0"
     script = "".join(
         "".join(launch.lines for launch in step.launches) + f"sync\nhost {round(step.rest_s * 1e9)}\n" for step in steps
     )

@@ -6,9 +6,8 @@ char calls[1 << 20], *end = calls;
 void observe_driver_call(const char *name) { end = stpcpy(stpcpy(end, name), " "); }
 void clear_calls(void) { *(end = calls) = 0; }
 """
-SET_UP = """
+HELPERS = """
     import os, threading, time
-    start()
     def seconds(work, count=1):
         began = time.monotonic()
         for _ in range(count):
@@ -38,3 +37,4 @@ SET_UP = """
         thread.start()
         return lambda: (thread.join(), results[0])[1]
 """
+SET_UP = HELPERS + "    start()\n"

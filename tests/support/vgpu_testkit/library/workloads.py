@@ -118,7 +118,6 @@ class Machine:
         processes: list[subprocess.Popen[str]] = []
         for turn, (container, workload) in enumerate(jobs):
             use_virtual_time(container, self.native)
-            container.env["VGPU_MOCK_NVML_SLOWDOWN"] = "0"
             if workload.records_earlier_pids:
                 pids = "".join(f"{process.pid}\n" for process in processes)
                 container.write(f"{container_abi.CONFIG_DIR}/pids.config", pids.encode())

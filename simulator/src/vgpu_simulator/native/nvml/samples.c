@@ -168,11 +168,27 @@ static uint64_t take_exact_sample(struct process *processes, unsigned count, uin
     return 1;
 }
 
-/* Newer open kernel modules give the samples of other PID namespaces to no process. With the quirk, each process is taken to have
- * a namespace of its own. Source: open-gpu-kernel-modules, kern_perf_ctrl.c. */
-static bool is_hidden(const struct process *process)
+/* With either quirk, each process is taken to have a PID namespace of its own, and sees no other.
+ *
+ * samples-hide-neighbors gives their samples to no process. Source: open-gpu-kernel-modules, kern_perf_ctrl.c.
+ * samples-include-neighbors gives them to the caller. Source: an H200 with driver 580.178.04, which reported 96 % for a process with a
+ * duty of 30 % beside a busy neighbor. */
+static void hide_neighbors(struct process *processes, unsigned count)
 {
-    return strcmp(getenv("VGPU_MOCK_QUIRK") ?: "", "samples-hide-neighbors") == 0 && process->pid != (unsigned)getpid();
+    const char *quirk = getenv("VGPU_MOCK_QUIRK") ?: "";
+    bool includes = strcmp(quirk, "samples-include-neighbors") == 0;
+    if (!includes && strcmp(quirk, "samples-hide-neighbors") != 0)
+        return;
+    struct process *own = NULL;
+    for (struct process *process = processes; process < processes + count; process++)
+        own = process->pid == (unsigned)getpid() ? process : own;
+    for (struct process *process = processes; process < processes + count; process++) {
+        if (process == own)
+            continue;
+        if (includes && own != NULL)
+            credit(own, SM, process->sampled[SM], process->latest_us > own->latest_us ? process->latest_us : own->latest_us);
+        process->latest_us = 0;
+    }
 }
 
 unsigned samples_collect(struct gpu *gpu, unsigned long long last_seen_us, struct series *series)
@@ -184,8 +200,9 @@ unsigned samples_collect(struct gpu *gpu, unsigned long long last_seen_us, struc
     uint64_t taken = has_past                     ? take_past_samples(gpu, own_percent, processes, &count, last_seen_us, series)
                      : gpu->sample_period_ms == 0 ? take_exact_sample(processes, count, last_seen_us, series)
                                                   : take_samples(gpu, processes, count, last_seen_us, series);
+    hide_neighbors(processes, count);
     for (const struct process *process = processes; process < processes + count; process++)
-        if (process->latest_us != 0 && !is_hidden(process))
+        if (process->latest_us != 0)
             gpu->loads[found++] = (nvmlProcessUtilizationSample_t){
                 .pid = process->pid,
                 .timestamp_us = process->latest_us,

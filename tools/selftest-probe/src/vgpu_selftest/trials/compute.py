@@ -78,15 +78,21 @@ class LaunchTimer:
     def mean_ns(self, launch: _Launch, duration_ms: float, batch: int = _LAUNCHES_PER_WAIT) -> int:
         """Returns the time per launch, over at least one batch and at least this long."""
         gpu, launches = self._gpu, 0
+        if duration_ms:  # The library pauses before a step's first event, so the time must begin at the end of a step.
+            _repeat(launch, batch)
         gpu.call("cuEventRecord", self._start, gpu.stream)
+        if duration_ms:
+            self._wait()
         while True:
-            for _ in range(batch):
-                launch()
+            _repeat(launch, batch)
             launches += batch
-            gpu.call("cuEventRecord", self._end, gpu.stream)
-            gpu.call("cuEventSynchronize", self._end)
+            self._wait()
             if (elapsed_ms := gpu.get("cuEventElapsedTime", self._start, self._end)) >= duration_ms:
                 return max(int(elapsed_ms * 1e6 / launches), 1)
+
+    def _wait(self) -> None:
+        self._gpu.call("cuEventRecord", self._end, self._gpu.stream)
+        self._gpu.call("cuEventSynchronize", self._end)
 
 
 class BusyLoop:
@@ -132,6 +138,11 @@ def calibrate(kernel: LoadedKernel, timer: LaunchTimer, launch: _Launch) -> int:
     for _ in range(3):
         kernel.rounds.value = max(int(kernel.rounds.value * min(_KERNEL_NS / duration_ns(), 50)), 1)
     return duration_ns()
+
+
+def _repeat(launch: _Launch, count: int) -> None:
+    for _ in range(count):
+        launch()
 
 
 def _launcher(function: str, gpu: OpenDevice, kernel: LoadedKernel) -> Callable[[Libcuda], _Launch]:
