@@ -15,13 +15,13 @@ from vgpu_testkit.library.container import REPOSITORY, Container
 @pytest.fixture(scope="session")
 def card(tmp_path_factory: pytest.TempPathFactory) -> Card:
     if os.geteuid() != 0:
-        pytest.exit("the tests in tests/gpu create containers: run them as root", returncode=2)
+        pytest.fail("the tests in tests/gpu create containers: run them as root", pytrace=False)
     if os.environ.get("VGPU_SIMULATED_GPU"):
         return open_simulated(tmp_path_factory.mktemp("card"), REPOSITORY / "build/native")
     try:
         return open_real()
     except CannotCheck as exc:
-        pytest.exit(f"{exc}. Without a GPU, run `make test-gpu-simulated`", returncode=2)
+        pytest.fail(f"{exc}. Without a GPU, run `make test-gpu-simulated`", pytrace=False)
 
 
 @pytest.fixture
