@@ -7,6 +7,8 @@ It needs what `make test-gpu` needs, and changes no setting of the GPU.
 
 import argparse
 import tempfile
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from functools import partial
 from pathlib import Path
 
@@ -15,8 +17,9 @@ from vgpu_testkit.gpu import speed
 from vgpu_testkit.gpu.card import Card, open_real, open_simulated
 from vgpu_testkit.gpu.shares import open_bare, open_share
 from vgpu_testkit.gpu.workloads import WORKLOADS
+from vgpu_testkit.library.container import Container
 
-_CONTAINERS = {
+_CONTAINERS: dict[str, Callable[[Card, Path], AbstractContextManager[Container]]] = {
     "no library": open_bare,
     "a share": partial(open_share, mib=speed.SHARE_MIB),
     "cores: 30": partial(open_share, mib=speed.SHARE_MIB, cores=30),
