@@ -288,7 +288,7 @@ def test_advice_of_why_ends_the_wait_behind_a_stateful_set_that_lacks_the_room_o
         return json.loads(output)["reasons"][0]
 
     _set_budget(site, 40)
-    create_job(site, {_MEMORY: "16Gi"}, pods=1, name="endless")
+    create_job(site, {_MEMORY: "16Gi"}, pods=1, name="endless", backoffLimit=0)
     _wait_bound(site, 1)
     _add_service(site, "statefulsets", 2, 16, podManagementPolicy="Parallel")
     _wait_bound(site, 2)
