@@ -72,6 +72,31 @@ def test_a_context_for_each_job_is_limited(paced, job):
     assert program(scenario) == pytest.approx(10, abs=1)
 
 
+@pytest.mark.parametrize(
+    ("begin", "end"),
+    [
+        ('context = get("cuCtxCreate", 0, 0, 0, 0)', 'call("cuCtxDestroy", context)'),
+        ("start()", 'call("cuDevicePrimaryCtxRelease", 0)'),
+        ("start()", 'call("cuDevicePrimaryCtxReset", 0)'),
+    ],
+    ids=["destroy", "release", "reset"],
+)
+def test_a_context_that_ends_after_polling_is_limited(paced, begin, end):
+    scenario = f"""
+        call("cuDevicePrimaryCtxRelease", 0)
+        def run():
+            {begin}
+            seconds(kernel(100).launch, 5)
+            while error(call, "cuStreamQuery", 0):
+                time.sleep(0.01)
+            {end}
+        seconds(run, 2)
+        400 / seconds(run, 8)
+    """
+
+    assert paced(10)(scenario) == pytest.approx(10, abs=1)
+
+
 def test_contexts_whose_work_only_nvml_sees_are_limited(container, paced):
     container.env["CUDA_LAUNCH_BLOCKING"] = "1"
     scenario = """

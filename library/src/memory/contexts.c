@@ -125,14 +125,23 @@ CUresult cuCtxCreate_v4(CUcontext *context, CUctxCreateParams *parameters, unsig
     return finish(&creation, cuda()->cuCtxCreate_v4(context, parameters, flags, device), context);
 }
 
+/* A context's events end with it, so its work is charged first. Returns its entry's device, or NO_DEVICE without an entry. */
+static CUdevice settle(enum book book, uint64_t key)
+{
+    struct entry entry;
+    if (!books_find(book, key, &entry))
+        return NO_DEVICE;
+    pacer_settle_context(entry.context);
+    return entry.device;
+}
+
 static CUresult destroy(CUresult (*driver_destroy)(CUcontext), CUcontext context)
 {
+    CUdevice device = settle(BOOK_CONTEXTS, (uintptr_t)context);
     RETURN_ON_ERROR(driver_destroy(context));
-    struct entry entry;
-    bool was_booked = books_find(BOOK_CONTEXTS, (uintptr_t)context, &entry);
     forget(context);
-    if (was_booked)
-        trim_if_idle(entry.device);
+    if (device != NO_DEVICE)
+        trim_if_idle(device);
     return CUDA_SUCCESS;
 }
 
@@ -149,6 +158,7 @@ CUresult cuCtxDestroy_v2(CUcontext context)
 /* This ends the context unless it was attached, which no query tells. So it only loses what could dangle. */
 CUresult cuCtxDetach(CUcontext context)
 {
+    settle(BOOK_CONTEXTS, (uintptr_t)context);
     books_release(BOOK_CONTEXTS, (uintptr_t)context, &(struct entry){0});
     releases_forget_context(context);
     handles_forget();
@@ -206,6 +216,7 @@ CUresult cuDevicePrimaryCtxRetain(CUcontext *context, CUdevice device)
 
 static CUresult release(CUresult (*driver_release)(CUdevice), CUdevice device)
 {
+    settle(BOOK_PRIMARY_CONTEXTS, (uint64_t)device);
     RETURN_ON_ERROR(driver_release(device));
     if (!driver_has_primary(device))
         forget_primary(device);
@@ -234,6 +245,7 @@ CUresult cuGreenCtxCreate(CUgreenCtx *green, CUdevResourceDesc resources, CUdevi
 
 static CUresult reset(CUresult (*driver_reset)(CUdevice), CUdevice device)
 {
+    settle(BOOK_PRIMARY_CONTEXTS, (uint64_t)device);
     RETURN_ON_ERROR(driver_reset(device));
     forget_primary(device);
     return CUDA_SUCCESS;
