@@ -37,7 +37,7 @@ static CUresult finish(struct load *load, CUresult result, CUmodule *module, CUl
         if (module != nullptr) {
             cuda()->cuModuleUnload(*module);
             *module = nullptr;
-        } else {
+        } else if (library != nullptr) {
             cuda()->cuLibraryUnload(*library);
             *library = nullptr;
         }

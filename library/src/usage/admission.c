@@ -123,7 +123,7 @@ static bool contend(enum verdict (*decide)(struct request *), struct request *re
         int64_t left_ns = deadline_ns - clock_now_ns();
         if (left_ns <= 0)
             break;
-        clock_sleep_ns(size_min(clock_random(MILLISECOND_NS << size_min(round, MAX_DOUBLINGS)), left_ns));
+        clock_sleep_ns((int64_t)size_min(clock_random(MILLISECOND_NS << size_min(round, MAX_DOUBLINGS)), left_ns));
         verdict = decide(request);
     }
     return verdict == FITS;

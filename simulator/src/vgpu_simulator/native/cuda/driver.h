@@ -72,7 +72,6 @@ struct CUgraphNode_st {
     uint64_t frame_bytes;
     bool uses_heap;
     CUgraph child;
-    CUgraphNode origin; /* of an executable graph's step: its node, or the one with its child graph */
     CUdeviceptr address; /* of the kernel's result, or of the memory to allocate, free or copy to */
     const void *source;  /* of a copy */
     size_t bytes;

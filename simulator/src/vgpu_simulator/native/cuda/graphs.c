@@ -175,10 +175,7 @@ static size_t flatten(CUgraph graph, struct CUgraphNode_st *steps)
     for (CUgraphNode node = graph->first; node != NULL; node = node->next) {
         if (node->child == NULL && steps != NULL)
             steps[count] = *node;
-        size_t end = count + (node->child == NULL ? 1 : flatten(node->child, steps == NULL ? NULL : steps + count));
-        for (; count < end; count++)
-            if (steps != NULL)
-                steps[count].origin = node;
+        count += node->child == NULL ? 1 : flatten(node->child, steps == NULL ? NULL : steps + count);
     }
     return count;
 }
@@ -304,12 +301,6 @@ EXPORT CUresult cuGraphLaunch(CUgraphExec executable, CUstream stream)
 }
 EXPORT PER_THREAD(cuGraphLaunch, (CUgraphExec executable, CUstream stream), executable, stream)
 
-static void replace(CUgraphNode step, struct CUgraphNode_st new)
-{
-    new.origin = step->origin;
-    *step = new;
-}
-
 static bool has_same_topology(CUgraphExec executable, CUgraphExec other)
 {
     if (other->count != executable->count)
@@ -327,57 +318,8 @@ EXPORT CUresult cuGraphExecUpdate_v2(CUgraphExec executable, CUgraph graph, CUgr
     CUgraphExec new = new_executable(graph);
     bool fits = has_same_topology(executable, new);
     for (size_t i = 0; fits && i < new->count; i++)
-        replace(&executable->steps[i], new->steps[i]);
+        executable->steps[i] = new->steps[i];
     object_free(EXECUTABLE, new);
     *info = (CUgraphExecUpdateResultInfo){.result = fits ? CU_GRAPH_EXEC_UPDATE_SUCCESS : CU_GRAPH_EXEC_UPDATE_ERROR_TOPOLOGY_CHANGED};
     return fits ? CUDA_SUCCESS : CUDA_ERROR_GRAPH_EXEC_UPDATE_FAILURE;
-}
-
-/* The new steps must be as many as the node's, and of their types. */
-static CUresult replace_steps(CUgraphExec executable, CUgraphNode node, const struct CUgraphNode_st *new, size_t count)
-{
-    size_t first = 0, end;
-    while (first < executable->count && executable->steps[first].origin != node)
-        first++;
-    for (end = first; end < executable->count && executable->steps[end].origin == node; end++)
-        REQUIRE_VALUE(end - first < count && executable->steps[end].type == new[end - first].type);
-    REQUIRE_VALUE(end - first == count);
-    for (size_t i = 0; i < count; i++)
-        replace(&executable->steps[first + i], new[i]);
-    return CUDA_SUCCESS;
-}
-
-EXPORT CUresult cuGraphExecKernelNodeSetParams(CUgraphExec executable, CUgraphNode node, const CUDA_KERNEL_NODE_PARAMS_v1 *kernel)
-{
-    ENTER_CONTEXT(object_exists(EXECUTABLE, executable) && kernel != NULL);
-    struct CUgraphNode_st step;
-    REQUIRE(kernel_describe(*kernel, current_context(), &step));
-    return replace_steps(executable, node, &step, 1);
-}
-
-EXPORT CUresult cuGraphExecKernelNodeSetParams_v2(CUgraphExec executable, CUgraphNode node, const CUDA_KERNEL_NODE_PARAMS_v2 *kernel)
-{
-    REQUIRE_VALUE(kernel != NULL);
-    CUDA_KERNEL_NODE_PARAMS_v1 first;
-    memcpy(&first, kernel, sizeof first);
-    first.func = kernel->func ?: (CUfunction)kernel->kern;
-    return cuGraphExecKernelNodeSetParams(executable, node, &first);
-}
-
-EXPORT CUresult cuGraphExecChildGraphNodeSetParams(CUgraphExec executable, CUgraphNode node, CUgraph child)
-{
-    ENTER(object_exists(EXECUTABLE, executable) && object_exists(GRAPH, child));
-    CUgraphExec new = new_executable(child);
-    CUresult status = replace_steps(executable, node, new->steps, new->count);
-    object_free(EXECUTABLE, new);
-    return status;
-}
-
-EXPORT CUresult cuGraphExecNodeSetParams(CUgraphExec executable, CUgraphNode node, CUgraphNodeParams *parameters)
-{
-    REQUIRE_VALUE(parameters != NULL);
-    if (parameters->type == CU_GRAPH_NODE_TYPE_GRAPH)
-        return cuGraphExecChildGraphNodeSetParams(executable, node, parameters->graph.graph);
-    return parameters->type == CU_GRAPH_NODE_TYPE_KERNEL ? cuGraphExecKernelNodeSetParams_v2(executable, node, &parameters->kernel)
-                                                         : CUDA_ERROR_NOT_SUPPORTED;
 }

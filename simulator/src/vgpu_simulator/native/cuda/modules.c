@@ -173,34 +173,6 @@ static CUresult get_function(CUfunction *result, CUmodule module, const char *na
     return CUDA_SUCCESS;
 }
 
-EXPORT CUresult cuModuleGetFunctionCount(unsigned *count, CUmodule module)
-{
-    ENTER(count != NULL);
-    REQUIRE_HANDLE(MODULE, module);
-    *count = 0;
-    for (const char *entry = after(module->text, ".entry"); entry != NULL; entry = after(entry, ".entry"))
-        ++*count;
-    return CUDA_SUCCESS;
-}
-
-/* It loads nothing, which is left to cuFuncLoad or a launch. Source: cuda.h. */
-EXPORT CUresult cuModuleEnumerateFunctions(CUfunction *functions, unsigned most, CUmodule module)
-{
-    ENTER_CONTEXT(functions != NULL);
-    REQUIRE_HANDLE(MODULE, module);
-    const char *entry = module->text;
-    for (unsigned i = 0; i < most && (entry = after(entry, ".entry")) != NULL; i++)
-        functions[i] = function_at(module, entry);
-    return CUDA_SUCCESS;
-}
-
-EXPORT CUresult cuFuncLoad(CUfunction function)
-{
-    ENTER(true);
-    REQUIRE_HANDLE(FUNCTION, function);
-    return load_data(function->module);
-}
-
 EXPORT CUresult cuModuleGetFunction(CUfunction *function, CUmodule module, const char *name)
 {
     ENTER_CONTEXT(function != NULL && name != NULL);
@@ -321,58 +293,9 @@ EXPORT CUresult cuKernelGetFunction(CUfunction *function, CUkernel kernel)
     return module_resolve(function, current_context());
 }
 
-/* cuda.h does not say whether this loads the kernel. Here it does. */
-EXPORT CUresult cuKernelGetAttribute(int *value, CUfunction_attribute attribute, CUkernel kernel, CUdevice ordinal)
-{
-    ENTER_DEVICE(ordinal, value != NULL && attribute == CU_FUNC_ATTRIBUTE_LOCAL_SIZE_BYTES && current_context() != NULL);
-    REQUIRE_HANDLE(KERNEL, kernel);
-    CUfunction function = (CUfunction)kernel;
-    REQUIRE(module_resolve(&function, current_context()));
-    *value = (int)function->frame_bytes;
-    return CUDA_SUCCESS;
-}
-
 EXPORT CUresult cuKernelGetName(const char **name, CUkernel kernel)
 {
     ENTER(name != NULL && object_exists(KERNEL, kernel));
     *name = kernel->name;
-    return CUDA_SUCCESS;
-}
-
-/* cuda.h does not say whether this loads the kernel. Here it does. */
-EXPORT CUresult cuKernelSetCacheConfig(CUkernel kernel, CUfunc_cache config, CUdevice ordinal)
-{
-    ENTER_DEVICE(ordinal, config <= CU_FUNC_CACHE_PREFER_EQUAL && current_context() != NULL);
-    REQUIRE_HANDLE(KERNEL, kernel);
-    return module_resolve(&(CUfunction){(CUfunction)kernel}, current_context());
-}
-
-/* Any word of the text passes for a symbol. Its address cannot be used, but the library must be loaded to have one. */
-static CUresult find_symbol(CUmodule *module, CUlibrary library, const char *name)
-{
-    REQUIRE_HANDLE(LIBRARY, library);
-    REQUIRE(after(library->text, name) != NULL ? CUDA_SUCCESS : CUDA_ERROR_NOT_FOUND);
-    REQUIRE(module_of(module, library, current_context()));
-    return load_data(*module);
-}
-
-EXPORT CUresult cuLibraryGetManaged(CUdeviceptr *address, size_t *bytes, CUlibrary library, const char *name)
-{
-    ENTER_CONTEXT((address != NULL || bytes != NULL) && name != NULL);
-    CUmodule module;
-    REQUIRE(find_symbol(&module, library, name));
-    if (address != NULL)
-        *address = (uintptr_t)module;
-    if (bytes != NULL)
-        *bytes = module->data_bytes;
-    return CUDA_SUCCESS;
-}
-
-EXPORT CUresult cuLibraryGetUnifiedFunction(void **function, CUlibrary library, const char *name)
-{
-    ENTER_CONTEXT(function != NULL && name != NULL);
-    CUmodule module;
-    REQUIRE(find_symbol(&module, library, name));
-    *function = module;
     return CUDA_SUCCESS;
 }
