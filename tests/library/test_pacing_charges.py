@@ -33,11 +33,14 @@ JOBS = {
 }
 
 
+@pytest.mark.parametrize("keeps_samples", [True, False], ids=["samples-stay", "samples-vanish"])
 @pytest.mark.parametrize("job", JOBS.values(), ids=JOBS)
-def test_a_process_for_each_job_is_limited(container, native, job):
+def test_a_process_for_each_job_is_limited(container, native, job, keeps_samples):
     """A child's virtual clock is its own, so the parent catches up with it."""
     container.set_limits({0: container.slot(cores=10)})
     use_virtual_time(container, native)
+    if not keeps_samples:
+        del container.env["VGPU_MOCK_TIMELINE"]
     scenario = f"""
         def run():
             reader, writer = os.pipe()

@@ -127,7 +127,8 @@ double meter_rebill(struct meter *meter, struct utilization *reading, struct tim
     double timed = is_comparable ? timed_ns / span_ns : 0;
     bool is_foreign = is_comparable && remove_foreign(meter, reading, timed_ns, timings);
     meter->contention = contention_of(meter, timed, *reading);
-    double scale = scale_of(meter, timed, *reading);
+    /* A new process exempts the reading. NVML may then lack the process before it, which disproves none of its work. */
+    double scale = scale_of(meter, timings.has_free_work && reading->busy == 0 ? 0 : timed, *reading);
     meter->discount = 1 - scale;
     if (!is_comparable)
         return 0;
