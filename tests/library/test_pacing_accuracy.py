@@ -289,6 +289,7 @@ COLLECTIVES = {
     "queued-graphs": replace(STEP, in_graph=True, queued=20, steps=30),
     "long-graphs": replace(STEP, in_graph=True, kernel_us=20_000, steps=60),
     "streams": replace(STEP, streams=4, collective="ncclDevKernel_AllReduce"),
+    "after-events": replace(STEP, in_graph=True, queued=20, steps=30, records_event=True),
     "short": replace(STEP, kernel_us=200, steps=3000),
 }
 

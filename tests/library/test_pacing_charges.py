@@ -114,7 +114,7 @@ def test_contexts_whose_work_only_nvml_sees_are_limited(container, paced):
     assert paced(30)(scenario) == pytest.approx(30, rel=0.1)
 
 
-@pytest.mark.parametrize(("streams", "ms"), [(4, 300), (16, 100), (60, 30)])
+@pytest.mark.parametrize(("streams", "ms"), [(4, 300), (16, 100), (60, 30), (100, 20)])
 def test_kernels_that_start_together_in_many_streams_are_limited(paced, streams, ms):
     program = paced(10)
     program(HELPERS + WIDE)

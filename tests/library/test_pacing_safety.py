@@ -181,7 +181,7 @@ def test_a_green_context_leaves_no_pacer_and_no_event(container, paced):
 
     grown_kib, created, destroyed = paced(30)(scenario)
 
-    assert grown_kib < 6000  # a pacer has 70 KB, and the address sanitizer keeps 4 MB of freed memory
+    assert grown_kib < 6000  # a pacer has 100 KB, and the address sanitizer keeps 4 MB of freed memory
     assert created == destroyed >= 200
 
 

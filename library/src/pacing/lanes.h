@@ -9,7 +9,7 @@
 
 #include <pthread.h>
 
-enum { LANES = 64, SHAPES = 16384 };
+enum { LANES = 256, SHAPES = 16384 };
 
 /* A thread that launches nothing for this long has waited for something. That ends a burst of launches. */
 #define GAP_NS (MILLISECOND_NS / 4)

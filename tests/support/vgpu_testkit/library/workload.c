@@ -119,8 +119,13 @@ static void run(void)
     CUgraphExec executable = number_of("in_graph") ? capture_step() : NULL;
     long steps = (long)number_of("steps"), queued = (long)number_of("queued"), updates_graph = (long)number_of("updates_graph");
     double start_s = number_of("start_s"), end_s = number_of("end_s"), idle_s = number_of("idle_us") / 1e6;
+    CUevent event = NULL;
+    if (number_of("records_event"))
+        CALL(cuEventCreate, &event, 0);
     sleep_s(start_s);
     for (long step = 0; steps > 0 ? step < steps : now_s() < end_s; step++) {
+        if (event != NULL)
+            CALL(cuEventRecord, event, streams[0]);
         for (long i = 0; i < queued; i++) {
             if (updates_graph)
                 CALL(cuGraphExecUpdate_v2, executable, graph, &(CUgraphExecUpdateResultInfo){0});

@@ -28,6 +28,7 @@ class Workload:
     streams: int = 1
     in_graph: bool = False
     updates_graph: bool = False  # before each launch, without a change
+    records_event: bool = False  # at the start of each step
     has_copy: bool = False  # before the kernels; it takes $VGPU_MOCK_COPY_NS
     delay_one_in: int = 0  # of the launches, at random, the host delays by 400 µs, as Python does
     queued: int = 1
