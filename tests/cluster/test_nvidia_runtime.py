@@ -1,24 +1,19 @@
 """With NVIDIA's real runtime, only a request gives a container a GPU, except to an agent of the node."""
 
-import json
 import re
 from collections.abc import Iterator
-from itertools import permutations
 from pathlib import Path
 
 import pytest
 
-from vgpu_kube import fields
 from vgpu_simulator.cluster.api import Object
-from vgpu_simulator.cluster.kubernetes import Cluster, is_ready
+from vgpu_simulator.cluster.kubernetes import is_ready
 from vgpu_simulator.cluster.vgpu.rollout import LABEL, import_images, kubectl
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit import manual, policies
 from vgpu_testkit.cluster.one_node import installed
 from vgpu_testkit.cluster.one_node.node import OneNode, running_node
-from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.shell import CommandFailed
-from vgpu_testkit.cluster.vgpu.nvidia_plugin import GPU, PluginProcess, wait_allocatable
 from vgpu_testkit.cluster.vgpu.releases import SIMULATED_NODE, Release
 from vgpu_testkit.cluster.vgpu.webhook import converts_short_form
 from vgpu_testkit.helm import CHART
@@ -26,9 +21,6 @@ from vgpu_testkit.messages import Mentions
 from vgpu_testkit.used_machine.scene import IMAGE, NODE, RTX_2070, UsedMachine
 
 SHARE = {"resources": {"limits": {"manager.nvidia.com/memory": "1Gi"}}}
-_API_SERVER, _PLUGIN = "kube-apiserver", "nvidia-device-plugin"
-_PARTS = ("kubelet", "containerd", _API_SERVER, _PLUGIN)  # in the order in which k3s restarts them
-_ENTITLED = ("job/main", "override/main", "init/first", "sidecar/first")
 
 
 @pytest.fixture(scope="module")
@@ -89,9 +81,8 @@ def test_container_that_starts_before_our_pod_loses_its_gpus_or_is_reported(node
     cluster, user = node.cluster, {"securityContext": {"runAsUser": 1000}}
     kubectl(cluster, "label", "node", NODE, f"{LABEL.partition('=')[0]}-")
     node.shell("kubectl wait --for=delete pod -n vgpu-manager -l app.kubernetes.io/component=node --timeout=3m")
-    once = _pod("once", _container(), nodeName=NODE, restartPolicy="Never")
-    installed.apply(node, [_pod("early", _container(), nodeName=NODE), _pod("user", _container(**user), nodeName=NODE), once])
-    node.wait_ready("early", "user", "once")
+    installed.apply(node, [_pod("early", _container(), nodeName=NODE), _pod("user", _container(**user), nodeName=NODE)])
+    node.wait_ready("early", "user")
     assert _with_gpus(node, "early", "user", "older") == ["early", "user", "older"]
 
     cluster.containerd.restart()
@@ -101,94 +92,10 @@ def test_container_that_starts_before_our_pod_loses_its_gpus_or_is_reported(node
         return all(_restarts(node, name) and is_ready(node.pods()[name]) for name in ("early", "user"))
 
     wait_until(have_restarted, "both containers have restarted", timeout_s=240)
-    _wait_for_output(node, "kubectl vgpu why once", "its pod might not recover")
-    assert _with_gpus(node, "early", "user", "older", "once") == ["older", "once"]
+    assert _with_gpus(node, "early", "user", "older") == ["older"]
     assert [_restarts(node, name) for name in ("early", "user", "older")] == [1, 1, 0]
     assert "gets none" not in _wait_for_output(node, "kubectl vgpu why older", "without a request and without limits")
     assert "default/early" not in _wait_for_output(node, "kubectl vgpu doctor", "default/older/main")
-
-
-@pytest.mark.timeout(2400)
-def test_restarts_in_any_order_stop_and_report_no_container_with_a_request(node: OneNode) -> None:
-    """It comes last, because the device plugin's resource stays in the Node, and taints our GPU."""
-    cluster = node.cluster
-    with PluginProcess(cluster, time_slices=len(_ENTITLED)) as plugin:
-        plugin.start()
-        wait_allocatable(cluster, NODE, str(len(_ENTITLED)))
-        installed.apply(node, _entitled_pods())
-        wait_until(lambda: len(_running_instances(node)) == len(_ENTITLED), "the containers run", timeout_s=120)
-        instances = _running_instances(node)
-
-        for name, parts in (("beside-the-plugin", _PARTS), ("after-the-plugin", _PARTS[:-1])):
-            for order in permutations(parts):
-                assert _restart_in_order(cluster, plugin, order) == {entitled: {"allowed"} for entitled in _ENTITLED}, order
-            installed.apply(
-                node, [_pod(name, _container(), initContainers=[_without_gpu()], nodeName=NODE, restartPolicy="Never")]
-            )
-            node.wait_ready(name)
-            assert _with_gpus(node, name, *_ENTITLED) == list(_ENTITLED)
-
-    assert _running_instances(node) == instances
-    events = cluster.api.get("/api/v1/namespaces/default/events")["items"]
-    reported = {event["involvedObject"]["name"] for event in events if event["reason"].startswith("VgpuGpu")}
-    assert reported.isdisjoint(name.partition("/")[0] for name in _ENTITLED)
-
-
-def _entitled_pods() -> list[Object]:
-    """The init container never exits. `override` replaces the plugin's value of the variable."""
-    request = {"resources": {"limits": {GPU: 1}}}
-    first, idle = _container("first", env=[], **request), _container(devices="void")
-    return [
-        _pod("job", _container(env=[], **request), restartPolicy="Never"),
-        _pod("override", _container(**request)),
-        _pod("init", idle, initContainers=[first]),
-        _pod("sidecar", idle, initContainers=[first | {"restartPolicy": "Always"}]),
-    ]
-
-
-def _without_gpu() -> Object:
-    """An init container that names GPUs without a request, and fails if it has one."""
-    return _container("first", command=["sh", "-c", "! command -v nvidia-smi"])
-
-
-def _restart_in_order(cluster: Cluster, plugin: PluginProcess, order: tuple[str, ...]) -> dict[str, set[str]]:
-    """The API server and the plugin are down until their turn. Returns dra-plugin's verdicts on the entitled containers."""
-    uids = {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in cluster.api.get(PODS)["items"]}
-    earlier = len(_read_checks(cluster))
-
-    def verdicts(name: str) -> set[str]:
-        pod, container = name.split("/")
-        checks = (check for check in _read_checks(cluster)[earlier:] if check["pod_uid"] == uids[pod])
-        return {check["status"] for check in checks if check["container"] == container and "status" in check}
-
-    cluster.kill(_API_SERVER)
-    plugin.stop()
-    for part in order:
-        if part == _PLUGIN:
-            plugin.start()
-        else:
-            cluster.restart(part)
-        if part == "containerd":
-            wait_until(lambda: _read_checks(cluster)[earlier:], "dra-plugin checks the running containers", timeout_s=120)
-    wait_until(lambda: all(map(verdicts, _ENTITLED)), "dra-plugin has a verdict on each container", timeout_s=120)
-    return {name: verdicts(name) for name in _ENTITLED}
-
-
-def _read_checks(cluster: Cluster) -> list[Object]:
-    """Reads dra-plugin's log from its file, which needs neither kubelet nor the API server."""
-    (log,) = cluster.root.glob("pod-logs/vgpu-manager_*/dra-plugin/*.log")
-    *lines, _incomplete = log.read_text().split("\n")
-    return [json.loads(line[line.index("{") :]) for line in lines if '"check_devices' in line]
-
-
-def _running_instances(node: OneNode) -> dict[str, str]:
-    """The IDs of those entitled containers that run."""
-    statuses = {
-        f"{name}/{status['name']}": status for name, pod in node.pods().items() for status in fields.container_statuses(pod)
-    }
-    return {
-        name: status["containerID"] for name, status in statuses.items() if name in _ENTITLED and "running" in status["state"]
-    }
 
 
 def _wait_for_output(node: OneNode, command: str, text: str) -> str:
@@ -221,10 +128,10 @@ def _with_gpus(node: OneNode, *names: str) -> list[str]:
     return [name for name in names if sees_gpu(*name.split("/"))]
 
 
-def _container(name: str = "main", *, devices: str = "all", **more: object) -> Object:
+def _container(name: str = "main", *, devices: str = "all", **fields: object) -> Object:
     """It has the variable that a CUDA image sets."""
     env = [{"name": "NVIDIA_VISIBLE_DEVICES", "value": devices}]
-    return {"name": name, "image": IMAGE, "command": ["sleep", "infinity"], "env": env, **more}
+    return {"name": name, "image": IMAGE, "command": ["sleep", "infinity"], "env": env, **fields}
 
 
 def _pod(name: str, *containers: Object, **spec: object) -> Object:

@@ -10,6 +10,7 @@ import pytest
 from vgpu_daemon.kernel.procfs import ProcessIdentity
 from vgpu_dra.borrowing.policy import peaks
 from vgpu_dra.partitions import registered
+from vgpu_dra.peers import installation
 from vgpu_dra.pools import policy
 from vgpu_dra.tree import pod_lists
 from vgpu_dra.tree.spec_content import decode_shared_spec
@@ -80,6 +81,7 @@ def _leaves(value, path=()):
         ("device-kinds.json", policy.KINDS_SCHEMA),
         ("reserved-memory.json", peaks.SCHEMA),
         ("registered-processes.json", registered.SCHEMA),
+        ("installation.json", installation.SCHEMA),
         ("history.json", history_format.SCHEMA),
         ("vgpu.config", vgpu_config._VERSION),
     ],
@@ -231,6 +233,14 @@ def test_record_7_has_its_maximum_and_the_limits_file_its_loan(stored: Path, com
 
     (slot,) = vgpu_config.decode_limits(_read(stored / commit, BORROWER, "vgpu.config")).slots.values()
     assert (record.vgpus[0].consumed.memory_bytes, record.max_memory_bytes, slot.memory_bytes) == (8 * GIB, 12 * GIB, 12 * GIB)
+
+
+def test_installation_1_has_its_first_start(stored: Path, tmp_path: Path) -> None:
+    record = installation.Installation(stored / "020a5f741/etc/vgpu-manager", token_file=tmp_path / "none")
+
+    record.recover(boot_id="11111111-1111-4111-8111-111111111111", now_s=9000.0)
+
+    assert record.since_s == 3872.27
 
 
 @pytest.mark.parametrize("commit", ["7a0d29b15", "8a044630d-joined"])

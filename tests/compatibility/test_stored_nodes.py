@@ -66,6 +66,7 @@ NODES = {
     "8a044630d-driver-limits": ([LEAN, SHARE], [SERVE, TRAIN], []),
     "8a044630d-extensions": ([SHARE, RESIZE, OPT_IN, ATTACH], [TRAIN, NOTEBOOK], []),
     "8a044630d-joined": ([JOINED], [TRAIN, SIDECAR], []),
+    "020a5f741": ([SHARE], [TRAIN], []),
 }
 
 

@@ -158,10 +158,7 @@ class OneNode:
 
     def install_toolkit(self) -> None:
         """Replaces runc in the handler `nvidia` with NVIDIA's real runtime, in its default mode."""
-        runtime = self.cluster.containerd
-        gpu_host.run_on(self.cluster.machine, "ldconfig", "-X", "/usr/lib64")
-        _write_script(runtime.root / "nvidia-runtime", f'PATH={toolkit_dir()}:$PATH exec nvidia-container-runtime "$@"')
-        runtime.restart()
+        install_toolkit(self.cluster)
 
     def cut_power(self) -> None:
         """Kills all processes without notice, and deletes what a machine keeps only in memory. Idempotent."""
@@ -219,17 +216,34 @@ class OneNode:
 def running_node(containerd: Path, native: Path, machine: UsedMachine, kind: type[OneNode] = OneNode) -> Iterator[OneNode]:
     """Starts a cluster of its own, whose node has NVIDIA's driver and the desktop, but no workload and nothing of ours."""
     with ExitStack() as stack:
-        # Not pytest's own folder: a socket's path has room for 107 bytes.
-        root, home = (Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=prefix))) for prefix in ("vk", "vn"))
-        stack.enter_context(mounted_tmpfs(root))
-        release = os.environ.get("K8S") or DEFAULT_RELEASE
-        cluster = Cluster(root, containerd=containerd, release=release, node_name=NODE, kubelet_config=_KUBELET)
-        stack.callback(cluster.stop)
-        cluster.start()
+        home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="vn")))
+        cluster = stack.enter_context(started_cluster(containerd, _KUBELET))
         node = kind(cluster, home, native, machine)
         stack.callback(node.cut_power)
         node.load_driver()
         yield node
+
+
+@contextmanager
+def started_cluster(containerd: Path, kubelet_config: Mapping[str, object]) -> Iterator[Cluster]:
+    """Starts a cluster of its own, whose node has neither a GPU nor an image of ours."""
+    with ExitStack() as stack:
+        # Not pytest's own folder: a socket's path has room for 107 bytes.
+        root = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="vk")))
+        stack.enter_context(mounted_tmpfs(root))
+        release = os.environ.get("K8S") or DEFAULT_RELEASE
+        cluster = Cluster(root, containerd=containerd, release=release, node_name=NODE, kubelet_config=kubelet_config)
+        stack.callback(cluster.stop)
+        cluster.start()
+        yield cluster
+
+
+def install_toolkit(cluster: Cluster) -> None:
+    """Replaces runc in the handler `nvidia` with NVIDIA's real runtime, in its default mode. The node must have a driver."""
+    runtime = cluster.containerd
+    gpu_host.run_on(cluster.machine, "ldconfig", "-X", "/usr/lib64")
+    _write_script(runtime.root / "nvidia-runtime", f'PATH={toolkit_dir()}:$PATH exec nvidia-container-runtime "$@"')
+    runtime.restart()
 
 
 def _with_node_name(step: Step) -> str:
