@@ -17,7 +17,6 @@ from vgpu_testkit.cluster.one_node.borrowing import cuda_process, run_idle_pod, 
 from vgpu_testkit.cluster.one_node.installed import PAGE, import_build, used_cluster
 from vgpu_testkit.cluster.one_node.node import OneNode
 from vgpu_testkit.cluster.pods import assert_no_restarts
-from vgpu_testkit.cluster.shell import CommandFailed
 from vgpu_testkit.kubectl.live import wait_for_why
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.used_machine.scene import TAKING_TURNS
@@ -125,8 +124,8 @@ def test_borrower_runs_through_updates_until_a_program_needs_its_memory(node: On
             assert media.grow_to(1024) == 1024
             import_build(node, builds.assemble(tmp_path / "next", "next"))
             node.paste(manual.step_with(_MAINTENANCE, "helm upgrade vgpu"))
-            with pytest.raises(CommandFailed, match=r"(?s)Phase: +Failed.*FAIL +pod +borrowers"):
-                node.paste(manual.step_with(_MAINTENANCE, "helm test"))
+            tested = node.paste(manual.step_with(_MAINTENANCE, "selftest"))
+            assert tested == Mentions("SKIP pod borrowers", "enforcement was not tested")
             run_idle_pod(node, "newcomer", "3Gi")
             assert node.shell("kubectl exec newcomer -- nvidia-smi") == Mentions("3072MiB")
             wait_for_limit(node, "llm", 2194)

@@ -29,6 +29,7 @@ from vgpu_testkit.cluster.vgpu.releases import ENFORCE, NAMESPACE, VALUES, Relea
 from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.helm import CHART, HelmFailed, helm
 from vgpu_testkit.kubectl.live import wait_for_doctor, wait_for_output, wait_for_why
+from vgpu_testkit.messages import Mentions
 
 ROOT = Path(__file__).parents[2]
 FILL_SHARE = ROOT / "examples/fill_share.py"
@@ -193,6 +194,21 @@ def test_cuda_bindings_fills_a_share_by_each_route_and_the_self_test_passes(
 def free_gpus(cluster: Cluster, workloads: Namespace, notes: str) -> None:
     """The release stays, without the workloads of the first installation."""
     kubectl(cluster, "delete", "--ignore-not-found", "--cascade=foreground", "-f", EXISTING)
+    workloads.clear()
+
+
+@pytest.mark.usefixtures("free_gpus")
+def test_the_upgrade_succeeds_on_full_gpus_and_says_that_enforcement_was_not_tested(
+    cluster: Cluster, workloads: Namespace
+) -> None:
+    each_gpu = (only(request(f"gpu{minor}", memory="78Gi", cores="10"), f"minor == {minor}") for minor in range(8))
+    name = workloads.run(pod(workloads.template(claim_spec(*each_gpu))))
+
+    output = paste(cluster, manual.step_with("docs/operate/upgrade.md", "helm upgrade"))
+
+    assert output == Mentions("STATUS: deployed", "kubectl vgpu selftest --skip-if-full", "enforcement was not tested")
+    assert _passed(output) == {"short-form", "cleanup"}
+    assert workloads.pod(name)["status"]["phase"] == "Running"
     workloads.clear()
 
 

@@ -26,6 +26,7 @@ from vgpu_testkit.cluster.shell import CommandFailed
 from vgpu_testkit.cluster.vgpu.nvidia_plugin import DAEMON_SETS, GPU, plain_pod, wait_allocatable, write_plugin_image
 from vgpu_testkit.cluster.vgpu.services import SLICES
 from vgpu_testkit.kubectl.live import wait_for_doctor, wait_for_why
+from vgpu_testkit.messages import Mentions
 from vgpu_testkit.used_machine.scene import GTX_1660, IMAGE, NODE, RTX_2070, TWO_CARDS, UsedMachine, Workload
 
 # All blocks of the pages. Those that start with an underscore need systemd, another distribution or the GPU Operator.
@@ -315,8 +316,7 @@ def _check_shares_run_through_the_upgrade(node: OneNode, build: Path) -> None:
 
         node.paste(UPGRADE)
 
-        with pytest.raises(CommandFailed, match=r"(?s)Phase: +Failed.*FAIL +pod +(did not start|borrowers)"):  # the card is full
-            node.paste(TEST_UPGRADE)
+        assert node.paste(TEST_UPGRADE) == Mentions("SKIP pod", "enforcement was not tested")  # the card is full
         assert _image_tags(node) == {NEXT}
         _check_limits(node)
 

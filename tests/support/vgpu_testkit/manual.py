@@ -106,6 +106,7 @@ NOT_RUN = {
     "kubectl label namespace team-b manager.nvidia.com/gpu-memory-budget=80Gi": _HELM,
     f"helm upgrade vgpu oci://{REGISTRY}gpu/vgpu --namespace vgpu-manager --reset-then-reuse-values --wait": _BYSTANDERS,
     "helm test vgpu --namespace vgpu-manager --logs": _HELM,
+    "kubectl vgpu selftest --skip-if-full": _HELM,
     "helm rollback vgpu --namespace vgpu-manager --wait": _BYSTANDERS,
     "helm uninstall vgpu --namespace vgpu-manager --wait": _BYSTANDERS,
     'for c in $(crictl ps -q); do echo "$(crictl inspect $c | wc -c) $c"; done | sort -n | tail': "crictl is not installed here",
