@@ -16,7 +16,7 @@ from vgpu_testkit.nvidia import c_abi, parts
 pytestmark = pytest.mark.nvidia
 
 SOURCE = Path(__file__).parents[2] / "library/src"
-DECLARATIONS = "".join(path.read_text() for path in sorted([*SOURCE.glob("*/*_types.h"), *SOURCE.glob("*/functions.h")]))
+DECLARATIONS = "".join(path.read_text() for path in sorted([*SOURCE.glob("*/*_types.h"), *SOURCE.glob("driver/*functions.h")]))
 # With these, the headers declare each version of a function under the name of its symbol.
 ALL_SYMBOLS = ("-D__CUDA_API_VERSION_INTERNAL", "-DNVML_NO_UNVERSIONED_FUNC_DEFS")
 # The driver fills these, so they must have its size. Of the others, the library reads only the start.
@@ -185,7 +185,7 @@ def test_only_the_hooks_change_an_answer_of_the_real_driver(branch, real_driver,
 
 def test_each_function_that_the_memory_limit_calls_is_in_the_real_driver(branch, real_driver, hooks):
     """A missing one fails silently. That is harmless for a hook, because no program can then call it in the driver."""
-    lists = (SOURCE / "driver/functions.h").read_text() + (SOURCE / "memory/functions.h").read_text()
+    lists = (SOURCE / "driver/functions.h").read_text() + (SOURCE / "driver/memory_functions.h").read_text()
     prefixes = ("cu", "nvml") if "libnvidia-ml.so.1" in real_driver else "cu"
     exported = {name for file in real_driver.values() for name in c_abi.exports(file)}
 

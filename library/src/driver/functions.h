@@ -5,8 +5,8 @@
  */
 #pragma once
 
-#include "memory/functions.h"
-#include "pacing/functions.h"
+#include "driver/memory_functions.h"
+#include "driver/pacing_functions.h"
 
 #define CUDA_HOOKS(X) \
     X(cuInit, unsigned) \

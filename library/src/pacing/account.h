@@ -5,7 +5,7 @@
 #pragma once
 
 #include "pacing/meter.h"
-#include "pacing/shared.h"
+#include "share/pacing_account.h"
 
 /* More is forgiven. These bound the harm of a time that was no work, as under a debugger. */
 #define MAX_LAUNCH_COST_NS (3800 * MILLISECOND_NS)

@@ -2,7 +2,7 @@
  */
 #pragma once
 
-#include "pacing/pacing_types.h"
+#include "driver/pacing_types.h"
 #include "pacing/times.h"
 
 #include <stdatomic.h>

@@ -5,8 +5,8 @@
  */
 #pragma once
 
-#include "pacing/shared.h"
 #include "share/layout.h"
+#include "share/pacing_account.h"
 
 #include <stdatomic.h>
 #include <stdint.h>

@@ -6,7 +6,7 @@
 
 enum { TICK_WORDS = 4096, METER_WORDS = 13 };
 
-/* Only account.c reads and writes it. */
+/* Only pacing/account.c reads and writes it. */
 struct account {
     _Atomic int64_t paid_until_ns;
     _Atomic int64_t exempt_until_ns; /* NVML's samples up to this time include work that is free */

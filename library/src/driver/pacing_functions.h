@@ -3,7 +3,7 @@
 
 #include "driver/cuda_types.h"
 #include "driver/nvml_types.h"
-#include "pacing/pacing_types.h"
+#include "driver/pacing_types.h"
 
 /* A function, the three sizes of its grid and of its blocks, its shared memory, its stream and its arguments. */
 #define KERNEL_TYPES CUfunction, unsigned, unsigned, unsigned, unsigned, unsigned, unsigned, unsigned, CUstream, void **
