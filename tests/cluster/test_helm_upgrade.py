@@ -145,9 +145,13 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(
 
 
 def _paste(cluster: Cluster, command: str) -> str:
-    """Runs the manual's block, with the option that its text gives for the component `mps`."""
+    """Runs the manual's block, with the option that its text gives for the component `mps`, and the size of `helm test`'s share.
+
+    A share that fits beside the loan would lower the borrower's limit while the self-test runs.
+    """
     step = manual.step_with(UPGRADE, command)
-    return paste(cluster, replace(step, script=step.script.replace("--wait", "--wait=legacy")))
+    script = step.script.replace("--wait", "--wait=legacy").replace("selftest", "selftest --memory=8Gi")
+    return paste(cluster, replace(step, script=script))
 
 
 def _run_share(workloads: Namespace) -> str:
