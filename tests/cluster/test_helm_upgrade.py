@@ -179,8 +179,11 @@ def _run_borrower(workloads: Namespace) -> str:
 
 
 def _run_filling(workloads: Namespace) -> dict[str, str]:
-    """Runs a share and a memory-only share that keep trying to exceed their limits. Returns what each must print, by pod."""
-    share = _cuda_pod(workloads.template(claim_spec(request("gpu", memory="4Gi", cores="20"))), 9000)
+    """Runs a share and a memory-only share that keep trying to exceed their limits. Returns what each must print, by pod.
+
+    The share joins the first one that has spread. On a GPU of its own, it would leave none for the pods that select GPU 6.
+    """
+    share = _cuda_pod(workloads.template(claim_spec(only(request("gpu", memory="4Gi", cores="20"), "minor == 1"))), 9000)
     exactly = {"deviceClassName": "vgpu-memory-only", "capacity": {"requests": {"memory": "6Gi"}}}
     memory_only = _cuda_pod(workloads.template(claim_spec({"name": "gpu", "exactly": exactly})), 9000)
     memory_only["spec"]["containers"][0]["resources"]["limits"] = {"memory": "256Mi"}
