@@ -25,7 +25,7 @@ def _tolerating(objects: dict[str, Object]) -> list[str]:
 
 
 def _node_verbs(objects: dict[str, Object]) -> list[str]:
-    rules = objects["ClusterRole/vgpu-manager"]["rules"]
+    rules = [rule for rule in objects["ClusterRole/vgpu-manager"]["rules"] if "" in rule.get("apiGroups", ())]
     return [
         verb for rule in rules if any(name.startswith("nodes") for name in rule.get("resources", ())) for verb in rule["verbs"]
     ]

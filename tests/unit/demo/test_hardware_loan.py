@@ -20,7 +20,9 @@ LOAN_ALONE = """
     opened = machine.open_machine()
     exec(sys.argv[2])
     external = container_root.LibraryFiles(kind=container_root.Library.EXTERNAL, content=pathlib.Path(sys.argv[1]).read_bytes())
-    for check in limit_checks._check_loan(opened, external if external.content else container_root.read_builtin(), 2 << 30):
+    library = external if external.content else container_root.read_builtin()
+    subject = limit_checks._Subject(machine=opened, library=library, plan=limit_checks._PLAN)
+    for check in limit_checks._check_loan(subject, 2 << 30):
         print(check.result, check.name, check.message)
 """
 LENT = "pass loan a process with a share of 1024 MiB held 1324 MiB; with its limit lowered again, it kept running and got no more"
