@@ -7,6 +7,7 @@ import random
 
 import pytest
 
+from vgpu_state.container_abi import CONFIG_DIR
 from vgpu_testkit.library.container import CONTEXT_MIB, HOST_PIDS
 from vgpu_testkit.library.limits_file import OWN_PIDS
 from vgpu_testkit.library.memory import HELPERS
@@ -78,6 +79,8 @@ def test_whatever_fits_is_granted(container, seed):
     container.set_limits({0: container.slot(share_mib)}, mode=HOST_PIDS if seed % 2 else OWN_PIDS)
     helpers = HELPERS.replace("    start()\n", "", 1) + CROWD
     programs = [container.start(helpers, VGPU_MOCK_NVML_SLOWDOWN="30") for _ in plans]
+    # As registry does. A process whose threads all allocate may not find itself among the host's PIDs.
+    container.write(f"{CONFIG_DIR}/pids.config", "".join(f"{program.pid}\n" for program in programs).encode())
 
     for program, plan in zip(programs, plans, strict=True):
         program.send(f"crowd({[steps for steps, _ in plan]})")

@@ -187,16 +187,34 @@ def test_allocation_that_fits_waits_for_a_slow_one_that_is_counted_twice(contain
 
 
 @pytest.mark.parametrize("call", ["cuDeviceGetUuid_v2", "cuDevicePrimaryCtxRetain"], ids=["before", "after"])
-def test_context_is_measured_whole_while_another_thread_uses_it(container, call):
+def test_context_is_measured_exactly_while_another_thread_uses_it(container, call):
     """The other thread retains it before or after this one does. A process in another PID namespace sees the measured size."""
     preload_source(container, AFTER_CALL)
     program = container.start(HELPERS.replace("start()", "call('cuInit', 0)", 1))
     program("""
         import threading
-        thread = threading.Thread(target=lambda: (start(), allocate("plain", 2)))
-        interfere = ctypes.CFUNCTYPE(None)(lambda: (thread.start(), thread.join()))
+        thread = threading.Thread(target=lambda: (start(), allocate("plain", 2), function_of(ptx(data=64))))
+        interfere = ctypes.CFUNCTYPE(None)(lambda: (thread.start(), thread.join(0.3)))
     """)
 
-    program(f"ctypes.CDLL(None).after_call(b{call!r}, interfere); start()")
+    program(f"ctypes.CDLL(None).after_call(b{call!r}, interfere); start(); thread.join()")
 
     assert container.start(wrapper=["unshare", "--pid", "--fork", "--kill-child"])("memory()[0]") == 1534
+
+
+def test_stacks_count_once_if_two_threads_have_each_reserved_them(container):
+    """The second launches after the first has computed its growth. A process in another PID namespace sees the sum of the books."""
+    preload_source(container, AFTER_CALL)
+    program = container.start(HELPERS)
+    program("""
+        import threading
+        large = function_of(ptx(frame=13824))
+        thread = threading.Thread(target=lambda: (start(), launch(large)))
+        interfere = ctypes.CFUNCTYPE(None)(lambda: (thread.start(), thread.join()))
+        own = ctypes.CDLL(None)
+        again = ctypes.CFUNCTYPE(None)(lambda: own.after_call(b"cuCtxGetLimit", interfere))
+        own.after_call(b"cuCtxGetLimit", again)
+    """)
+
+    assert program("launch(large)") == 0
+    assert container.start(wrapper=["unshare", "--pid", "--fork", "--kill-child"])("memory()[0]") == 1036

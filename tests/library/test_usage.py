@@ -102,6 +102,14 @@ def test_processes_in_pid_namespaces_of_their_own_have_one_share(container, earl
     assert (first("error(allocate, 'plain', 2), free(held)"), second("memory()[0]")) == ([OUT_OF_MEMORY, None], 512)
 
 
+def test_pool_in_another_pid_namespace_counts_only_until_its_memory_is_freed(container):
+    """The pool releases it at the synchronization, which its process does not report."""
+    inner, outer = container.start(wrapper=["unshare", "--pid", "--fork", "--kill-child"]), container.start()
+
+    assert (inner("held = allocate('async', 1024)"), outer("error(allocate, 'plain', 514)")) == (None, OUT_OF_MEMORY)
+    assert (inner("free(held)"), outer("error(allocate, 'plain', 1536)")) == (None, OK)
+
+
 def test_killed_process_returns_all_of_its_memory(container):
     victim, survivor = container.start(), container.start()
     victim("allocate('plain', 512); allocate('managed', 1024)")

@@ -35,7 +35,7 @@ void context_size_end(const struct share *share)
     ledger()->contexts[share->limits.slot].first_deadline_ns = ENDED;
 }
 
-/* Another thread may have retained the same primary context, and booked it. */
+/* After the container's first context, another thread may have retained the same primary one, and booked it. */
 void context_size_measure(const struct share *share, CUcontext context)
 {
     struct entry booked = {0};

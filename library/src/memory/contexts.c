@@ -199,7 +199,7 @@ static CUresult activate(CUdevice device, CUcontext *context)
     return result;
 }
 
-/* If another thread has activated the context meanwhile, it needs no more room. */
+/* If another thread has activated the context meanwhile, it needs no more room. But it must stay unused until it is measured. */
 CUresult cuDevicePrimaryCtxRetain(CUcontext *context, CUdevice device)
 {
     if (!driver_has_primary(device)) {
@@ -209,6 +209,8 @@ CUresult cuDevicePrimaryCtxRetain(CUcontext *context, CUdevice device)
     }
     struct share share;
     RETURN_ON_ERROR(share_of_device(device, &share));
+    context_size_await(&share);
+    context_size_end(&share);
     RETURN_ON_ERROR(cuda()->cuDevicePrimaryCtxRetain(context, device));
     note(&share, *context, true);
     return CUDA_SUCCESS;

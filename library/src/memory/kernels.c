@@ -11,34 +11,27 @@
 #define NAME_KEY (UINT64_C(1) << 62)
 #define USUAL_FRAME_KEY (UINT64_C(1) << 61)
 
-/* A context starts with stacks of this size. */
-enum { USUAL_STACK_BYTES = 1024 };
-
 atomic_bool kernels_have_several_contexts;
 
-static bool find_frame(CUfunction function, uint64_t *frame_bytes)
+static bool find_frame(CUfunction function, int *frame_bytes)
 {
-    int bytes = 0;
-    if (cuda()->cuFuncGetAttribute(&bytes, CU_FUNC_ATTRIBUTE_LOCAL_SIZE_BYTES, function) != CUDA_SUCCESS)
-        return false;
-    *frame_bytes = bytes > 0 ? (uint64_t)bytes : 0;
-    return true;
+    return cuda()->cuFuncGetAttribute(frame_bytes, CU_FUNC_ATTRIBUTE_LOCAL_SIZE_BYTES, function) == CUDA_SUCCESS;
 }
 
 /* Returns 0 if the driver cannot tell. A question about the wrong kind of handle fails, and appears in the driver's error log. So
  * the likely kind comes first. */
 static uint64_t frame_of(CUfunction function)
 {
-    uint64_t frame_bytes = 0;
+    int frame_bytes = 0;
     bool is_kernel = modules_is_kernel(function);
     if (function == nullptr || (!is_kernel && find_frame(function, &frame_bytes)))
-        return frame_bytes;
+        return (unsigned)frame_bytes;
     CUfunction loaded = nullptr;
     if (cuda()->cuKernelGetFunction(&loaded, (CUkernel)function) == CUDA_SUCCESS)
         find_frame(loaded, &frame_bytes);
     else if (is_kernel)
         find_frame(function, &frame_bytes);
-    return frame_bytes;
+    return (unsigned)frame_bytes;
 }
 
 /* Some programs update a graph of a thousand kernels for each token, so the usual answer is remembered. */

@@ -83,19 +83,28 @@ static CUresult begin(const struct request *request, struct growth *growth)
     return caches_is_exportable(growth->pool) || request->was_undone ? begin_warily(growth) : growth_begin(growth);
 }
 
-/* The entry makes the free note its release. Allocations under a credit save that cost, so a denial can overlook about one
+static void book(const struct request *request, const struct share *share, enum counter counter)
+{
+    struct entry entry = books_entry(share, BOOK_ADDRESSES, *request->address, request->bytes);
+    entry.counter = counter;
+    entry.context = nullptr; /* A pool's memory outlives every context. */
+    books_add(entry);
+}
+
+/* The entry also makes the free note its release. Allocations under a credit save that cost, so a denial can overlook about one
  * credit's worth of frees. */
 static CUresult confirm(struct request *request, struct growth *growth)
 {
-    if (!growth_confirm(growth)) {
-        undo(request);
-        request->was_undone = true;
-        return CUDA_ERROR_OUT_OF_MEMORY;
-    }
+    book(request, &growth->share, COUNTER_RESIDENT);
+    bool fits = growth_confirm(growth);
     uint64_t used_bytes = size_sum(growth->used_bytes_before, request->bytes);
-    if (growth->grown_bytes > 0 || !credit_grant(&growth->share, request->pool, used_bytes))
-        books_add((struct entry){.book = BOOK_ADDRESSES, .key = *request->address});
-    return CUDA_SUCCESS;
+    if (!fits || (growth->grown_bytes == 0 && credit_grant(&growth->share, request->pool, used_bytes)))
+        books_release(BOOK_ADDRESSES, *request->address, &(struct entry){0});
+    if (fits)
+        return CUDA_SUCCESS;
+    undo(request);
+    request->was_undone = true;
+    return CUDA_ERROR_OUT_OF_MEMORY;
 }
 
 /* CUDA 13 has pools of managed memory. That takes nothing from a GPU until it is used, so it can be checked afterwards. */
@@ -114,10 +123,7 @@ static CUresult count_if_managed(const struct request *request)
         undo(request);
         return result;
     }
-    struct entry entry = books_entry(&share, BOOK_ADDRESSES, *request->address, request->bytes);
-    entry.counter = COUNTER_MANAGED;
-    entry.context = nullptr; /* A pool's memory outlives every context. */
-    books_add(entry);
+    book(request, &share, COUNTER_MANAGED);
     admission_end(&share, request->bytes);
     return CUDA_SUCCESS;
 }

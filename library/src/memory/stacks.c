@@ -7,11 +7,14 @@
 /* Programs run new kernels all the time, and few of them survive a denial there. So growth of up to this size is only counted. */
 #define SMALL_GROWTH_BYTES (256 * MIB)
 
-static uint64_t attribute_of(CUdevice device, CUdevice_attribute attribute)
+/* Returns what all threads that the GPU can run need beyond a smaller frame. */
+static uint64_t bytes_beyond(const struct stacks *stacks, uint64_t smaller_bytes)
 {
-    int value = 0;
-    cuda()->cuDeviceGetAttribute(&value, attribute, device);
-    return value > 0 ? (uint64_t)value : 0;
+    int processors = 0;
+    int threads = 0;
+    cuda()->cuDeviceGetAttribute(&processors, CU_DEVICE_ATTRIBUTE_MULTIPROCESSOR_COUNT, stacks->share.device);
+    cuda()->cuDeviceGetAttribute(&threads, CU_DEVICE_ATTRIBUTE_MAX_THREADS_PER_MULTIPROCESSOR, stacks->share.device);
+    return size_product(size_left(stacks->frame_bytes, smaller_bytes), (uint64_t)processors * (uint64_t)threads);
 }
 
 static uint64_t limit_bytes(void)
@@ -34,18 +37,15 @@ static uint64_t growth_of(void *argument)
 {
     struct stacks *stacks = argument;
     stacks->admitted_bytes = entry_of(stacks).frame_bytes;
-    CUdevice device = stacks->share.device;
-    uint64_t threads = attribute_of(device, CU_DEVICE_ATTRIBUTE_MULTIPROCESSOR_COUNT) *
-                       attribute_of(device, CU_DEVICE_ATTRIBUTE_MAX_THREADS_PER_MULTIPROCESSOR);
-    uint64_t bytes = size_product(size_left(stacks->frame_bytes, size_max(stacks->admitted_bytes, limit_bytes())), threads);
+    uint64_t bytes = bytes_beyond(stacks, size_max(stacks->admitted_bytes, limit_bytes()));
     return bytes > SMALL_GROWTH_BYTES ? bytes : 0;
 }
 
-static void book(const struct stacks *stacks, uint64_t frame_bytes, uint64_t grown_bytes)
+static void book(const struct stacks *stacks, uint64_t frame_bytes, uint64_t bytes)
 {
     struct entry entry = entry_of(stacks);
     entry.frame_bytes = frame_bytes;
-    entry.bytes += grown_bytes;
+    entry.bytes = size_max(entry.bytes, bytes);
     books_add(entry);
 }
 
@@ -65,7 +65,7 @@ void stacks_commit(const struct stacks *stacks)
 {
     if (stacks->growth_bytes == 0)
         return;
-    book(stacks, size_max(stacks->frame_bytes, entry_of(stacks).frame_bytes), stacks->growth_bytes);
+    book(stacks, size_max(stacks->frame_bytes, entry_of(stacks).frame_bytes), bytes_beyond(stacks, USUAL_STACK_BYTES));
     admission_end(&stacks->share, stacks->growth_bytes);
 }
 

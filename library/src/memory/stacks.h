@@ -5,6 +5,9 @@
 
 #include "share/share.h"
 
+/* A context starts with stacks of this size. */
+enum { USUAL_STACK_BYTES = 1024 };
+
 struct stacks {
     struct share share;
     CUcontext context;

@@ -10,7 +10,6 @@
 struct cache {
     CUmemoryPool pool;
     CUdevice device;
-    int slot;
     bool is_exportable;
     uint64_t counted_bytes;
     uint64_t denied_above_bytes;
@@ -77,9 +76,8 @@ static struct cache *find_or_add(CUmemoryPool pool, CUdevice device)
 
 static void set_counted(struct cache *cache, int slot, uint64_t bytes)
 {
-    ledger_add(slot, COUNTER_RESIDENT, bytes);
-    ledger_subtract(cache->slot, COUNTER_RESIDENT, cache->counted_bytes);
-    cache->slot = slot;
+    if (cache->pool == GRAPH_CACHE)
+        ledger_add(slot, COUNTER_RESIDENT, bytes - cache->counted_bytes); /* It wraps around if the cache has shrunk. */
     cache->counted_bytes = bytes;
     if (bytes <= cache->denied_above_bytes)
         cache->denied_above_bytes = UINT64_MAX;
@@ -104,7 +102,6 @@ void caches_remove_pool(CUmemoryPool pool)
     struct cache **link = link_to(pool, NO_DEVICE);
     struct cache *cache = *link;
     if (cache != nullptr) {
-        set_counted(cache, cache->slot, 0);
         *link = cache->next;
         free(cache);
     }

@@ -1,7 +1,7 @@
 /* The memory that the driver keeps for reuse by this process: in its pools, and for its graphs.
  *
- * The size of each cache is in the process's row, for the time when NVML cannot count. A cache shrinks without passing a hook, so
- * that figure can be too high until caches_trim. Call these functions in the relaxed capture mode.
+ * The size of the graphs' cache is in the process's row, for those to whom NVML does not show the process. That of a pool is not,
+ * because it shrinks at a synchronization, and too high a figure would deny what fits. Use the relaxed capture mode.
  */
 #pragma once
 
