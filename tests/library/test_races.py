@@ -203,7 +203,7 @@ def test_context_is_measured_exactly_while_another_thread_uses_it(container, cal
 
 
 def test_stacks_count_once_if_two_threads_have_each_reserved_them(container):
-    """The second launches after the first has computed its growth. A process in another PID namespace sees the sum of the books."""
+    """The second launches after the first has computed its growth. Another PID namespace sees the sum of the books."""
     preload_source(container, AFTER_CALL)
     program = container.start(HELPERS)
     program("""

@@ -83,12 +83,12 @@ static CUresult begin(const struct request *request, struct growth *growth)
     return caches_is_exportable(growth->pool) || request->was_undone ? begin_warily(growth) : growth_begin(growth);
 }
 
+/* The entry has no context, because a pool's memory outlives every context. */
 static void book(const struct request *request, const struct share *share, enum counter counter)
 {
-    struct entry entry = books_entry(share, BOOK_ADDRESSES, *request->address, request->bytes);
-    entry.counter = counter;
-    entry.context = nullptr; /* A pool's memory outlives every context. */
-    books_add(entry);
+    uint64_t key = *request->address;
+    int slot = share->limits.slot;
+    books_add((struct entry){.book = BOOK_ADDRESSES, .key = key, .slot = slot, .counter = counter, .bytes = request->bytes});
 }
 
 /* The entry also makes the free note its release. Allocations under a credit save that cost, so a denial can overlook about one
