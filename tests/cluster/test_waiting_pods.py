@@ -283,9 +283,14 @@ def test_job_finishes_beside_a_stateful_set_that_never_becomes_ready(site: Site)
 
 
 def test_advice_of_why_ends_the_wait_behind_a_stateful_set_that_lacks_the_room_of_an_endless_job(site: Site) -> None:
-    def read_verdict() -> str:
+    commands: list[str] = []
+
+    def names_the_job() -> bool:
+        """Keeps the command of that very answer, because a later one can catch a pod in the midst of a retry."""
         output = kubectl_vgpu(site.cluster, "why", "job/sweep", f"--namespace={site.name}", "--output=json")
-        return json.loads(output)["reasons"][0]
+        verdict = json.loads(output)["reasons"][0]
+        commands[:] = verdict.split("`")[1::2]
+        return "waits for the room of job/endless" in verdict and bool(commands)
 
     _set_budget(site, 40)
     create_job(site, {_MEMORY: "16Gi"}, pods=1, name="endless", backoffLimit=0)
@@ -293,10 +298,10 @@ def test_advice_of_why_ends_the_wait_behind_a_stateful_set_that_lacks_the_room_o
     _add_service(site, "statefulsets", 2, 16, podManagementPolicy="Parallel")
     _wait_bound(site, 2)
     create_job(site, {_MEMORY: "4Gi"}, pods=3)
-    wait_until(lambda: "waits for the room of job/endless" in read_verdict(), "why names the Job", timeout_s=TIMEOUT_S)
+    wait_until(names_the_job, "why names the Job", timeout_s=TIMEOUT_S)
     assert has_denied(site.cluster, site.name, "is held for StatefulSet statefulsets")
 
-    kubectl(site.cluster, *shlex.split(read_verdict().split("`")[1])[1:])
+    kubectl(site.cluster, *shlex.split(commands[0])[1:])
 
     _finish(site, "job-name=sweep", 3)
     assert wait_running(site, "app", [1]) == ["statefulsets-statefulsets"]
