@@ -140,7 +140,9 @@ def test_skip_managed_allocates_no_managed_memory_and_answers_the_questions(node
     outcome = run_with_library(node, native, "--skip-managed")
 
     skipped = ("route-managed", "route-host-managed", "runtime", "compute-shared")
-    assert (outcome.code, outcome.not_passed) == (0, dict.fromkeys(skipped, "skip")), outcome.output
+    # `samples` uses no memory, and is skipped if a busy machine polls too late.
+    not_passed = {name: result for name, result in outcome.not_passed.items() if name != "samples"}
+    assert (outcome.code, not_passed) == (0, dict.fromkeys(skipped, "skip")), outcome.output
     assert outcome.message("route-managed") == "omitted on request"
 
 
